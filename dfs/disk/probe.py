@@ -223,8 +223,13 @@ class DiskWatch:
             self._begin()
         return checked
 
-    def _begin(self) -> None:
-        self._ticks = 0
+    def probe_between_ticks(self) -> None:
+        """Begin a probe, unless one is running.  It has no less time to answer than one that a tick begins."""
+        if self._ticks is None:
+            self._begin(ticks=-1)
+
+    def _begin(self, ticks: int = 0) -> None:
+        self._ticks = ticks
         self._waiting = self._next
         self._next = []
         self._rested_ticks = 0

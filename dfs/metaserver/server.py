@@ -38,7 +38,9 @@ from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.cluster.own_tables import OwnTables
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.cluster.raft_transport import RaftTransport
+from dfs.metaserver.cluster.reluctance import Reluctance
 from dfs.metaserver.cluster.roster import Roster
+from dfs.metaserver.cluster.slow_disks import is_slow
 from dfs.metaserver.cluster.store_growth import StoreGrowth
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import TablesHang, note_damage, open_machine
@@ -188,6 +190,7 @@ class MetaServer(Service):
         self.rings.changed = self._factory.close_retired
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
 
+        service.status.on_tick = Reluctance(raft, services.seconds, partial(self._why_not_lead, services)).check
         service.status.start()
         services.clock.start()
         self._transport.start(raft, services.descent, identity, service, self.cluster_time_ms)
@@ -388,6 +391,12 @@ class MetaServer(Service):
             self._fatal(Failure(FolderGone(f"{self.config.folder}: {condition.reason}")))
         else:
             self._step_aside()
+
+    def _why_not_lead(self, services: Services) -> str:
+        """The reason why another member had better lead, or "" if there is none."""
+        if is_slow(self._own_disk.sync_time(), services.roster, services.seconds()):
+            return "its disk is slow"
+        return ""
 
     def _step_aside(self) -> None:
         if self._handing_over is None or self._handing_over.called:

@@ -68,6 +68,7 @@ SPARING_LEVEL = LEVEL_9  # after a fork, the trash keeps what the other branch m
 MIRROR_ALARM_LEVEL = LEVEL_9  # a mirror's errors are timed, its default alarm is an hour, and advice on space names it
 FAILED_START_LEVEL = LEVEL_9  # ReportDisks names the servers that cannot start
 DISK_STATS_LEVEL = LEVEL_9  # a chunk server reports its disk's errors, damaged replicas and last scrub
+SLOW_DISK_LEVEL = LEVEL_9  # a heartbeat has the disk's sync time, and readers and the status are told of slow disks
 DEFAULT_HISTORY_LEVEL = LEVEL_9  # buckets inherit a window of history and schedules of snapshots
 MESSAGE_LEVEL = LEVEL_9  # a gateway sends an admin's own message to the targets of notifications
 STORED_TARGET_LEVEL = LEVEL_9  # the tables keep a mirror's target and its left-out buckets; `dfs serve` runs it

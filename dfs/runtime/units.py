@@ -91,3 +91,10 @@ def format_duration(seconds: float) -> str:
             rest = whole % size // below
             return f"{whole // size} {unit} {rest} {smaller}" if rest else f"{whole // size} {unit}"
     raise AssertionError("a minute or more is in the table")
+
+
+def format_sync_time(seconds: float) -> str:
+    """Format the time of a disk's sync, as in "0.3 ms", "12 ms" or "2.1 s"."""
+    if seconds >= 0.9995:
+        return f"{seconds:.1f} s"
+    return f"{seconds * 1000:.0f} ms" if seconds >= 0.001 else f"{max(seconds * 1000, 0.1):.1f} ms"

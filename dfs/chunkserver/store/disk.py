@@ -27,6 +27,7 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import MEDIA_ERRORS, DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
 from dfs.disk.probe import SOUND, SPIN_DOWN_INTERVAL, Condition, DiskState, DiskWatch, describe
+from dfs.disk.speed import DiskSpeed
 from dfs.disk.watermarks import WatermarksOf
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaNotFound
 from dfs.runtime.interfaces import Runtime
@@ -42,6 +43,7 @@ class StoreDisk:
 
     :ivar files: the file system; its calls block.
     :ivar watch: probes the disk while the server runs.
+    :ivar speed: takes the times of these probes.
     :ivar on_failure: called with the reason when a call shows that the disk takes no more writes.
     :ivar on_error: called for each call that failed with an I/O error.
     :ivar on_full: called when a write did not fit.
@@ -55,6 +57,7 @@ class StoreDisk:
         self.layout = layout
         self.node = node
         self.watch: DiskWatch | None = None
+        self.speed: DiskSpeed | None = None
         self._failed_sync = self._read_only = ""
         self.on_failure: Callable[[str], None] = lambda reason: None
         self.on_error: Callable[[], None] = lambda: None

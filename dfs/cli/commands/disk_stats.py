@@ -1,4 +1,4 @@
-"""Formats each disk's errors, damaged copies and last scrub for `dfs status`."""
+"""Formats each disk's errors, damaged copies, last scrub and sync time for `dfs status`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from typing import Any
 from dfs.cli.output import printable, show_time, table
 from dfs.client.health import Health
 from dfs.client.health.layout import Disk
+from dfs.runtime.units import format_sync_time
 
-HEADS = ("disk", "errors", "damaged copies", "counted since", "last scrub ended")
+HEADS = ("disk", "errors", "damaged copies", "counted since", "last scrub ended", "sync time")
 
 
 def stats_lines(health: Health) -> list[str]:
@@ -24,11 +25,12 @@ def _row(health: Health, disk: Disk) -> tuple[str, ...]:
     name = printable(health.layout.disk_name(disk))
     stats = disk.stats
     if stats is None:
-        return name, "-", "-", "-", "-"
+        return name, "-", "-", "-", "-", "-"
 
     damaged = f"{stats.damaged}, repaired" if health.repaired(disk) else str(stats.damaged)
     scrub = "not yet" if stats.scrub_ended_ms is None else _local_time(stats.scrub_ended_ms)
-    return name, str(stats.errors), damaged, _local_time(stats.since_ms), scrub
+    sync_time = "-" if disk.sync_time is None else format_sync_time(disk.sync_time) + ", slow" * disk.is_slow
+    return name, str(stats.errors), damaged, _local_time(stats.since_ms), scrub, sync_time
 
 
 def _local_time(milliseconds: int) -> str:
@@ -58,4 +60,6 @@ def _document(health: Health, disk: Disk) -> dict[str, Any]:
         "repaired": health.repaired(disk),
         "counted_since": show_time(stats.since_ms) if stats else None,
         "scrub_ended": None if scrub_ended_ms is None else show_time(scrub_ended_ms),
+        "sync_seconds": disk.sync_time,
+        "slow": disk.is_slow,
     }

@@ -101,7 +101,7 @@ def exposition(snapshot: Snapshot | None) -> str:
         document = snapshot.status
         families += [*_cluster(document), *_members(document["meta"]), *_servers(document["chunk_servers"])]
         families.append(_disks(document))
-        families += _health(snapshot.health) if snapshot.health else ()
+        families += [*_health(snapshot.health), *_sync_times(snapshot.health)] if snapshot.health else ()
         families += _buckets(snapshot.buckets)
         families += _mirrors(document.get("mirrors", ()))
         for role, servers in snapshot.servers.items():
@@ -170,6 +170,15 @@ def _servers(servers: Iterable[Mapping[str, Any]]) -> Iterable[Family]:
     yield Family("chunk_server_state", "1 for the state that the chunk server is in.", states)
     for key, name, text in NODE_FIGURES:
         yield Family(f"chunk_server_{name}", text, tuple((labels, float(server[key])) for labels, server in labelled))
+
+
+def _sync_times(health: Health) -> Iterable[Family]:
+    """The metrics of each disk's speed.  A disk whose sync time is not known has none."""
+    disks = [({"node": disk.name}, disk) for disk in health.layout.disks]
+    times = tuple((labels, disk.sync_time) for labels, disk in disks if disk.sync_time is not None)
+    slow = tuple((labels, float(disk.is_slow)) for labels, disk in disks if disk.sync_time is not None)
+    yield Family("disk_sync_seconds", "How long the disk takes to sync a write: the median of five probes.", times)
+    yield Family("disk_slow", "Whether uploads and reads avoid the disk, because it is far slower than others.", slow)
 
 
 def _disks(document: Mapping[str, Any]) -> Family:

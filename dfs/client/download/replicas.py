@@ -25,10 +25,13 @@ from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica, Shown
 from dfs.protocol.values import PIECE, FileId, NodeState
 from dfs.runtime.concurrency import cancellable
 
-RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.MAINTENANCE: 2, NodeState.SUSPECT: 3}
+RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.MAINTENANCE: 3, NodeState.SUSPECT: 4}
 """By the state of the node; those that are not named come last."""
 
-LAST_RANK = 4
+SLOW_RANK = 2
+"""Of a slow disk: the last of those that answer.  A coded chunk is decoded without it."""
+
+LAST_RANK = 5
 
 
 def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int, ...]]:
@@ -39,7 +42,7 @@ def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int,
     return {
         each.node: (
             paths.is_silent(each.address),
-            RANK.get(each.state, LAST_RANK),
+            max(RANK.get(each.state, LAST_RANK), SLOW_RANK) if each.is_slow else RANK.get(each.state, LAST_RANK),
             each.node in slow,
             paths.is_far(each.address, addresses.values()),
         )

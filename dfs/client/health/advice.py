@@ -596,6 +596,22 @@ def _stop_clone(disk: Disk, layout: Layout) -> Advice:
     return Advice(text, f"{keep} Then restart {server}, which ends this problem.")
 
 
+def _replace_slow_disk(disk: Disk, layout: Layout) -> list[Advice]:
+    """Advise to find out why a disk is slow, and else to replace it."""
+    check = "Check the disk's cable, its values in `smartctl -a`, and whether another program keeps it busy."
+    meanwhile = "Uploads and reads avoid it where they can. dfs uses it as before once it is fast again."
+    leave = ("dfs", "retire") if layout.starter is Starter.SERVE else ("dfs", "node", "drain")
+    return [
+        Advice(check, meanwhile),
+        add_disk(layout, f"If it stays slow, add a {layout.noun} to take its place."),
+        Advice(
+            "Then let dfs move the files off the slow one.",
+            "Disks often slow down before they fail.",
+            ((*leave, disk.name),),
+        ),
+    ]
+
+
 def _check_network(kind: ProblemKind, subject: str, layout: Layout) -> list[Advice]:
     """Advise what to check for a broken or slow link, or a wrong MTU.
 
@@ -727,6 +743,8 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
             how = "Keep the folder of a server that you remove as evidence, and add a new one with `dfs meta add`."
         return [Advice("Test the memory and the disk under a metadata server that differs.", how)]
 
+    if kind is ProblemKind.SLOW_DISK and disk is not None:
+        return _replace_slow_disk(disk, layout)
     if kind is ProblemKind.CLONE and disk is not None:
         return [_stop_clone(disk, layout)]
     if kind in (ProblemKind.BROKEN_LINK, ProblemKind.SLOW_LINK, ProblemKind.MTU):

@@ -56,6 +56,8 @@ class Disk:
     :ivar version: of its server, or "" if it is not known.
     :ivar stats: its errors, its damaged copies and its last scrub.  None if its server is older than 0.7.0, or has been
         away since the metadata server started.
+    :ivar sync_time: the seconds that it takes to sync a write, or None if that is not known.
+    :ivar is_slow: that is far longer than on the other disks, so uploads and reads avoid it.
     """
 
     name: str
@@ -79,6 +81,8 @@ class Disk:
     is_rotational: bool = False
     version: str = ""
     stats: DiskStats | None = None
+    sync_time: float | None = None
+    is_slow: bool = False
 
     @property
     def host(self) -> str:
@@ -457,4 +461,6 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         is_nearly_full=server.fullness >= Fullness.NEARLY_FULL,
         version=server.version,
         stats=server.stats,
+        sync_time=server.sync_us / 1e6 if server.sync_us and server.state is not NodeState.DEAD else None,
+        is_slow=server.is_slow,
     )

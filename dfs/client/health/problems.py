@@ -31,6 +31,7 @@ OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METAD
 OF_ONE_SERVER = (
     Kind.METADATA_DISK, Kind.METADATA_SPACE, Kind.METADATA_FOLDER, Kind.METADATA_BEHIND, Kind.METADATA_STORE,
     Kind.METADATA_DAMAGED, Kind.REPLACED_FOLDER, Kind.RETIRED_KEY, Kind.BROKEN_LINK, Kind.SLOW_LINK, Kind.MTU,
+    Kind.SLOW_DISK,
 )  # fmt: skip
 """The alarms after which an owner asks whether files are lost, and whose sentence cannot tell."""
 

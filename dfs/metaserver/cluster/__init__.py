@@ -14,10 +14,12 @@
     backup_log.py        how much log this member keeps for the sake of the newest backup
     store_growth.py      converts this member's tables when they outgrow semidbm
     own_disk.py          whether this member's disk works
+    reluctance.py        a member that had better not lead hands the leadership on
     own_tables.py        whether its tables are sound and answer
     disk_alarms.py       what to say about a chunk server's disk
     roster.py            the chunk servers: address, space, load
     bad_paths.py         slow links and lost large packets, as chunk servers report them
+    slow_disks.py        disks whose syncs take far longer than those of the others
     alarms.py            what an operator must know now
     traffic.py           what the gateways received and sent in the last hour
 """

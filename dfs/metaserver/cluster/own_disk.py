@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from dfs.disk.interfaces import IDisk
 from dfs.disk.probe import SUSPECT_AFTER_SECONDS, Condition, DiskState, DiskWatch, Probe, describe
+from dfs.disk.speed import DiskSpeed
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import ProblemKind
@@ -37,6 +38,8 @@ class OwnDisk:
         self._alarms = alarms
         self._probed = probed
         self._watch: DiskWatch | None = None
+        self._speed: DiskSpeed | None = None
+        self._waited: Callable[[], float] = float
         self._ticker: Ticker | None = None
         self._executor: ISerialExecutor | None = None
         self._probed_at = -math.inf
@@ -49,7 +52,10 @@ class OwnDisk:
         config = self._config
         self._executor = executor = self._runtime.threads.serial_executor(f"probe {config.node}")
         probe = await executor.run(Probe, disk, config.folder, "LOCK", REQUIRED_FILES)
-        self._watch = watch = DiskWatch(probe, executor.run, config.probe_interval, self._found)
+        self._speed = speed = DiskSpeed(self._runtime.reactor, executor.run)
+        self._watch = watch = DiskWatch(probe, speed.run, config.probe_interval, self._found)
+        self._waited = waited
+        speed.probe = watch.probe_between_ticks
         watch.is_in_doubt = lambda: waited() > SUSPECT_AFTER_SECONDS
         self._ticker = Ticker(self._runtime.reactor, watch.tick_length, watch.tick, "probe")
         self._ticker.start()
@@ -59,10 +65,21 @@ class OwnDisk:
         """Stop probing.  This waits for a running probe, unless the disk is known to have failed."""
         if self._ticker is not None:
             self._ticker.stop()
+        if self._speed is not None:
+            self._speed.stop()
         if self._executor is not None:
             stopped = self._executor.stop()
             if self._watch is None or self._watch.condition.state is not DiskState.FAILED:
                 await stopped
+
+    def sync_time(self) -> float:
+        """The seconds that a sync takes on this disk, or 0 if that is not known.  It probes the disk if there is a
+        doubt (dfs.disk.speed).
+        """
+        if self._speed is None:
+            return 0.0
+        self._speed.check(self._waited())
+        return self._speed.sync_time
 
     @property
     def info(self) -> DiskInfo | None:

@@ -33,7 +33,8 @@ class ChunkServerEntry:
     """
     What is known about one chunk server.  ``heard`` is monotonic seconds, None before its first heartbeat to this
     process; ``promised`` counts the transfers that it was given since, and ``promised_bytes`` what they will take.
-    ``trouble``: why its disk is to be avoided, "" for nothing.  ``available`` and ``is_freeing`` are as in Heartbeat.
+    ``trouble``: why its disk is to be avoided, "" for nothing.  ``available``, ``is_freeing``, ``sync_us`` and
+    ``is_busy`` are as in Heartbeat.
     ``pause``: the seconds after ``heard`` in which it was told to send no heartbeat.
     """
 
@@ -44,6 +45,8 @@ class ChunkServerEntry:
     total: int = 0
     available: int = 0
     is_freeing: bool = False
+    sync_us: int = 0
+    is_busy: bool = False
     used: int = 0
     chunks: int = 0
     quarantined: int = 0
@@ -73,9 +76,14 @@ class ChunkServerEntry:
 class Opinions:
     """Gives the state of each node as this server sees it.  A state is computed only on demand, because there may be
     thousands.  Any thread may use this.
+
+    :ivar slow: the nodes whose disks are slow.
     """
 
-    def __init__(self, entries: Mapping[int, ChunkServerEntry], state_of: Callable[[int], NodeState]) -> None:
+    def __init__(
+        self, entries: Mapping[int, ChunkServerEntry], state_of: Callable[[int], NodeState], slow: frozenset[int]
+    ) -> None:
+        self.slow = slow
         self._entries = entries
         self._state_of = state_of
 
@@ -92,6 +100,7 @@ class Roster:
     :ivar tables: the length of the metadata tables, with which the watermarks of the disks grow.
     :ivar bad_paths: by reporter and node, the rate of a BadPath.
     :ivar slow: the nodes that count as slow by these reports.
+    :ivar slow_disks: the nodes that count as slow by their sync times (dfs.metaserver.cluster.slow_disks).
     """
 
     def __init__(self, suspect_after: float, watermarks: WatermarksOf = watermarks_of) -> None:
@@ -104,6 +113,7 @@ class Roster:
         self.changed: set[int] = set()
         self.bad_paths: dict[int, dict[int, int]] = {}
         self.slow: set[int] = set()
+        self.slow_disks: frozenset[int] = frozenset()
 
     def __contains__(self, number: object) -> bool:
         return number in self._entries
@@ -211,6 +221,8 @@ class Roster:
         entry.available = beat.available or 0
         entry.used = beat.used
         entry.is_freeing = beat.is_freeing
+        entry.sync_us = beat.sync_us
+        entry.is_busy = beat.is_busy
         entry.chunks = beat.chunks
         entry.quarantined = beat.quarantined
         entry.streams = beat.streams
@@ -309,7 +321,7 @@ class Roster:
             has_failed = entry is not None and entry.disk_state is DiskState.FAILED
             return NodeState.SUSPECT if has_failed and state is not NodeState.DEAD else state
 
-        return Opinions(self._entries, for_readers)
+        return Opinions(self._entries, for_readers, self.slow_disks)
 
     def opinions(self, now: float) -> Opinions:
         """The states of all nodes, as a follower sees them."""
@@ -378,7 +390,7 @@ class Roster:
             settled=settled,
             clients=entry.clients,
             client_rate=entry.client_rate,
-            is_slow=number in self.slow,
+            is_slow=number in self.slow or number in self.slow_disks,
             held=entry.record.bytes,
         )
 
@@ -403,4 +415,6 @@ class Roster:
             total=entry.total,
             version=report.version if report else "",
             stats=report.stats if report else None,
+            sync_us=entry.sync_us,
+            is_slow=number in self.slow_disks,
         )

@@ -151,6 +151,7 @@ class CopyChoice:
             key=lambda node: (
                 links.distrust(node, target, now),
                 _RANK.get(living[node].state, _AWAY),
+                living[node].is_slow,
                 streams.busy.get(node, 0),
                 node,
             ),

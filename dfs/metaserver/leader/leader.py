@@ -127,7 +127,7 @@ class Leader:
         self.leases = LeaseTable(int(config.upload_ttl * 1000), int(config.lease * 1000))
         self.reserved_ids = ReservedIds(self.leases.lease_ms)
         self.grants = Grants(services.keys, self.now_ms)
-        self.allocation = Allocation(roster, self.view, random)
+        self.allocation = Allocation(roster, self.view, random, config.write_quorum.of)
         self.jobs = Jobs(self._job_expired)
         self.activity = Activity()
         self.inventories = InventoryTurns()

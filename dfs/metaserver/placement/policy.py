@@ -8,7 +8,7 @@ no node is overloaded.  It is a draw because leaders that all take the emptiest 
 - a suspect node only where the alive ones do not suffice;
 - as far from the other replicas as possible.  Racks are paths, ``dc1/r7``: replicas are kept apart at the first
   level first, then at the next one, and at last by machine;
-- a node behind a slow link only where no other is as far from the other replicas.
+- a node with a slow link or disk only where no other is as far from the other replicas.
 
 The rack is drawn first, then a node in it (dfs.metaserver.placement.candidates), so a draw among a thousand nodes costs
 what the racks cost.  Weights are integers, and the only arithmetic on a draw is one multiplication: the same draws give
@@ -37,7 +37,7 @@ class NodeView:
     (dfs.disk.watermarks).  ``streams``: transfers that run there or were promised lately.  ``weight``: see
     :func:`weigh`.  ``settled``: it did not come back from the dead only a moment ago.  ``clients``: transfers of
     clients there, ``client_rate`` their bytes/s.  ``held``: bytes of the replicas that are recorded there, without what
-    waits in quarantine; what is used where nobody says.  ``is_slow``: other nodes say so of its link."""
+    waits in quarantine; what is used where nobody says.  ``is_slow``: its link or its disk is."""
 
     number: int
     rack: str

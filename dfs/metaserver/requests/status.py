@@ -17,6 +17,7 @@ from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.cluster.bad_paths import review_paths
 from dfs.metaserver.cluster.identity import members
+from dfs.metaserver.cluster.slow_disks import SlowDisks, review_disks
 from dfs.metaserver.healing.debt import Debt
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests.members import role_of
@@ -84,6 +85,7 @@ class StatusRequests:
 
     :param raft: Raft's own view, from memory.
     :param leader: the present leadership of this server, or None.
+    :ivar on_tick: called after each review of the roster, about once a second.
     """
 
     def __init__(
@@ -103,6 +105,8 @@ class StatusRequests:
         self._reading: Deferred[None] | None = None
         self._waiting: list[Deferred[None]] = []
         self._debt = NO_DEBT
+        self._slow_disks = SlowDisks()
+        self.on_tick: Callable[[], None] = lambda: None
         self._led_at: float | None = None
         self._stopped: dict[str, str] = {}  # why, by member
         self._outages: dict[str, tuple[float, ServeOutage]] = {}  # by host, with the time of the report
@@ -133,7 +137,9 @@ class StatusRequests:
         self._expire_outages(raft)
         self._gateways()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
+        review_disks(self._slow_disks, self._services.roster, self._services.alarms, self._services.seconds())
         self._refresh()
+        self.on_tick()
 
     def _update_behind_alarms(self, raft: RaftStatus) -> None:
         """Raise an alarm for each member that needs a snapshot and does not get one.  Such members fall behind, or stop

@@ -67,6 +67,13 @@ class States(Protocol):
         """The state of a node, with a default as in ``dict.get``."""
 
 
+class ReaderStates(States, Protocol):
+    """The states of nodes, and which of them have slow disks, by which readers rank replicas."""
+
+    @property
+    def slow(self) -> Container[int]: ...
+
+
 @record
 class CodedChunk:
     """The record of a coded chunk, and those of its shards by position."""
@@ -347,7 +354,7 @@ def list_chunks(
     file_id: int,
     first_index: int,
     limit: int,
-    states: States,
+    states: ReaderStates,
 ) -> ChunkPage:
     """A page of the committed chunks of a file or an upload, with their replicas.  It may be short, because uncommitted
     chunks are skipped.  ``states`` is the leader's view of the nodes by number; for a node that it lacks, the recorded
@@ -374,7 +381,7 @@ def list_chunks(
 
 
 def only_chunk(
-    store: IKeyValueStore, cluster_id: bytes, file_id: int, states: States, known: dict[int, Replica]
+    store: IKeyValueStore, cluster_id: bytes, file_id: int, states: ReaderStates, known: dict[int, Replica]
 ) -> ChunkInfo | None:
     """The chunk of a single-chunk file, as :func:`list_chunks` describes it, or None.
 
@@ -390,7 +397,7 @@ def _chunk_info(
     file_id: int,
     index: int,
     record: ChunkRecord,
-    states: States,
+    states: ReaderStates,
     known: dict[int, Replica],
 ) -> ChunkInfo:
     replicas = tuple([known.get(number) or _replica(store, number, states, known) for number in record.nodes])
@@ -409,14 +416,14 @@ def _size(replica: Replica) -> int:
     return len(replica.node.encode()) + len(replica.address.encode()) + 16
 
 
-def _replica(store: IKeyValueStore, number: int, states: States, known: dict[int, Replica]) -> Replica:
+def _replica(store: IKeyValueStore, number: int, states: ReaderStates, known: dict[int, Replica]) -> Replica:
     if number not in known:
         record = node(store, number)
         assert record is not None  # a node goes after the last of its replicas
         state = states.get(number, NodeState.ALIVE)
         if record.standing == Standing.DEAD:
             state = NodeState.DEAD
-        known[number] = Replica(record.name, record.address, state)
+        known[number] = Replica(record.name, record.address, state, number in states.slow)
     return known[number]
 
 

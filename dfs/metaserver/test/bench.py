@@ -29,7 +29,7 @@ from dfs.protocol.messages import (
     User,
 )
 from dfs.protocol.messages.chunks import CommitChunks
-from dfs.protocol.values import NOTHING, FileId, Generation, NodeNumber, file_digest
+from dfs.protocol.values import NOTHING, FileId, Generation, NodeNumber, NodeState, file_digest
 from dfs.raft.interfaces import Command
 
 CLUSTER = b"c" * 16
@@ -39,6 +39,12 @@ CHUNK = 64 << 10
 def sha(index: int) -> bytes:
     """A chunk's hash in these tests."""
     return index.to_bytes(32, "big")
+
+
+class NodeStates(dict[int, NodeState]):
+    """The states of nodes for a reader.  No disk is slow."""
+
+    slow = ()
 
 
 class Bench:

@@ -9,7 +9,16 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since
 from dfs.codec.record import record
-from dfs.protocol.levels import ERASING_LEVEL, FAST_HASH_LEVEL, FAST_SHARDS_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7
+from dfs.protocol.levels import (
+    ERASING_LEVEL,
+    FAST_HASH_LEVEL,
+    FAST_SHARDS_LEVEL,
+    LEVEL_4,
+    LEVEL_5,
+    LEVEL_6,
+    LEVEL_7,
+    SLOW_DISK_LEVEL,
+)
 from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, MessageText
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.keys import Protection
@@ -203,6 +212,8 @@ class Heartbeat:
     ``available`` are the free bytes of its file system, with those that compaction could free.  ``free`` are those of
     them that uploads may take.
     ``is_freeing``: it is short of space, and is giving some back from its quarantine or its segments.
+    ``sync_us`` is the sync time of its disk in microseconds, or 0 if it is not known.  ``is_busy``: the disk's own work
+    explains a long one (dfs.disk.speed).
     """
 
     node: NodeNumber
@@ -222,6 +233,8 @@ class Heartbeat:
     ring: Annotated[U64, Since(LEVEL_4)] = 0  # the version of its key ring
     available: Annotated[U64 | None, Since(LEVEL_6)] = None
     is_freeing: Annotated[bool, Since(LEVEL_6)] = False
+    sync_us: Annotated[U64, Since(SLOW_DISK_LEVEL)] = 0
+    is_busy: Annotated[bool, Since(SLOW_DISK_LEVEL)] = False
 
 
 @record

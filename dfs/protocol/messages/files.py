@@ -21,6 +21,7 @@ from dfs.protocol.levels import (
     LEVEL_7,
     SHARED_LEVEL,
     SHORT_CIRCUIT_LEVEL,
+    SLOW_DISK_LEVEL,
 )
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_DELIMITER, MAX_NODES, MAX_PAGE, MAX_PATH, MAX_PLACEMENTS, Token
 from dfs.protocol.redundancy import Scheme
@@ -282,11 +283,12 @@ class GetFile:
 
 @record
 class Replica:
-    """One copy of a chunk as metadata knows it."""
+    """One copy of a chunk as metadata knows it.  ``is_slow``: its disk is far slower than the others."""
 
     node: NodeName
     address: Address
     state: NodeState
+    is_slow: Annotated[bool, Since(SLOW_DISK_LEVEL)] = False
 
 
 @record

@@ -8,7 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
-from dfs.protocol.levels import DISK_STATS_LEVEL, LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL
+from dfs.protocol.levels import DISK_STATS_LEVEL, LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL, SLOW_DISK_LEVEL
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, MessageText
 from dfs.protocol.messages.health import DiskInfo, DiskStats, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
@@ -163,7 +163,8 @@ class ChunkServerInfo:
     has verified ``scrubbed`` bytes of about ``to_scrub`` in this pass.  ``disk`` is what the server last reported, None
     if it has not.
 
-    ``free`` is what uploads may still take.
+    ``free`` is what uploads may still take.  ``sync_us`` is the sync time of its disk in microseconds, or 0 if it is
+    not known.  ``is_slow``: uploads and reads avoid the disk for that.
     """
 
     name: NodeName
@@ -182,6 +183,8 @@ class ChunkServerInfo:
     total: Annotated[U64, Since(LEVEL_6)] = 0
     version: Annotated[ProgramVersion, Since(LEVEL_6)] = ""
     stats: Annotated[DiskStats | None, Since(DISK_STATS_LEVEL)] = None
+    sync_us: Annotated[U64, Since(SLOW_DISK_LEVEL)] = 0
+    is_slow: Annotated[bool, Since(SLOW_DISK_LEVEL)] = False
 
 
 @record

@@ -13,6 +13,7 @@
     indexes    checks that the replicas which a chunk server lists are on its drive
     owner      what the owner types and sees
     events     the faults and actions that a seed draws
+    slowness   the event of a slow drive, which must slow nobody
     ageing     events that cross the small thresholds
     images     events that bring an older state back
     mix        what a seed draws before it begins

@@ -22,7 +22,7 @@ from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve.mounts import FileSystem, Hardware
 from dfs.serve.system import MINIO_FOLDER, Folder, LockedFolder
 from dfs.simulation.cluster.disk_view import clone, paths, peek
-from dfs.simulation.world.disk import SimulatedDisk
+from dfs.simulation.world.disk import Costs, SimulatedDisk
 from dfs.simulation.world.host import SimulatedHost
 
 ROOT = "/drive"
@@ -84,6 +84,18 @@ class Drive:
     @property
     def hangs(self) -> bool:
         return self.files.held is not None
+
+    @property
+    def is_slow(self) -> bool:
+        return self.files.costs != Costs()
+
+    def slow_down(self, sync_time: float) -> None:
+        """Let each sync take so many seconds.  Any other call waits for a part of that."""
+        self.files.costs = Costs(sync=sync_time)
+
+    def recover(self) -> None:
+        """End the drive's slowness."""
+        self.files.costs = Costs()
 
     def fail(self) -> None:
         """Fail the drive: every program that uses it gets errors from now on.  If it is mounted again, it has what was

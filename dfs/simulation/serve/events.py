@@ -43,6 +43,8 @@ async def sound_health(owner: Owner) -> Health | None:
         return None
     if not all(machine.is_announced and drive in machine.usable_drives() for machine, _, drive in owner.drives()):
         return None
+    if any(drive.is_slow for _, _, drive in owner.drives()):
+        return None
     health = await owner.health()
     return health if health and health.is_complete and not health.problems else None
 

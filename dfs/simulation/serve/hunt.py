@@ -236,6 +236,7 @@ class Hunt:
         for machine, path, drive in owner.drives():
             drive.files.crash_at(None)
             drive.files.thaw()
+            drive.recover()
             drive.files.volume.foreign = 0
             if not machine.is_mounted(path):
                 machine.mount(path)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from dfs.simulation.serve import ageing, events, images
+from dfs.simulation.serve import ageing, events, images, slowness
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.launcher import Lifetimes
 from dfs.simulation.thresholds import table
@@ -23,6 +23,7 @@ SHORT_LIFETIMES = Lifetimes(trash=3.0, upload=10.0, quarantine=5.0)
 KINDS: tuple[tuple[tuple[Event, ...], float], ...] = (
     ((events.disk_fails, events.disk_fails, events.disk_returns), 4.0),
     ((events.disk_hangs,), 2.0),
+    ((slowness.disk_slows_down,), 1.5),
     ((events.cable_is_loose, events.disk_fails, events.disk_returns), 0.7),
     ((events.disk_is_replaced, events.disk_is_replaced, events.disk_leaves_the_shelf), 2.0),
     ((events.disk_is_retired, events.disk_is_retired, events.disk_leaves_the_shelf), 1.5),

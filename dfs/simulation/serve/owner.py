@@ -275,8 +275,11 @@ class Owner:
         self.ledger.files[name] = StoredFile(name, content)
         return self.ledger.files[name]
 
-    async def store(self, at: ServedMachine, content: bytes) -> bool:
-        """Upload a new file with this content.  Returns whether it was acknowledged."""
+    async def store(self, at: ServedMachine, content: bytes, settles: bool = True) -> bool:
+        """Upload a new file with this content.  Returns whether it was acknowledged.
+
+        :param settles: False leaves out the pause after it, for a caller that takes its time.
+        """
         file = self._new_file(content)
         path = f"/{file.name}"
         write_file(self._shell(at).disk, path, content)
@@ -284,7 +287,8 @@ class Owner:
             async with self.client(at) as client:
                 file.file_id = (await client.upload(path, file.name)).file_id
                 self._acknowledge(client, Kind.UPLOAD, file.name)
-            await self._settle()
+            if settles:
+                await self._settle()
         return bool(file.file_id)
 
     async def store_slowly(self, at: ServedMachine, content: bytes, seconds: float) -> bool:

@@ -62,15 +62,18 @@ class TextTests(SynchronousTestCase):
         facts = served(hosts="aaa", files=[COPIES])
         stats = (DiskStats(0, 4, 2, 86_400_000), DiskStats(0), None)
         disks = tuple(evolve(disk, stats=each) for disk, each in zip(facts.layout.disks, stats, strict=True))
+        disks = (evolve(disks[0], sync_time=2.04, is_slow=True), evolve(disks[1], sync_time=0.012), disks[2])
         facts = evolve(facts, layout=evolve(facts.layout, disks=disks))
         health = assess(facts)
 
         self.assertNotIn("scrub", show(health, BLANK))
-        rows = r" 4 +2, repaired +19.* 1970-01-0.*\n.* 0 +0 +19.* not yet\n.* - +- +- +-\n"
+        rows = r" 4 +2, repaired +19.* 1970-01-0.* 2.0 s, slow\n.* 0 +0 +19.* not yet +12 ms\n.* - +- +- +- +-\n"
         self.assertRegex(show(health, BLANK, is_verbose=True), rows)
         documents = command.health_document(health)["disks"]
         found = [(each["errors"], each["repaired"], each["scrub_ended"]) for each in documents]
         self.assertEqual(found, [(4, 2, "1970-01-02T00:00:00Z"), (0, 0, None), (None, None, None)])
+        speeds = [(each["sync_seconds"], each["slow"]) for each in documents]
+        self.assertEqual(speeds, [(2.04, True), (0.012, False), (None, False)])
 
         healing = assess(evolve(facts, healing=evolve(facts.healing, chunks=1)))
         self.assertEqual([healing.repaired(disk) for disk in disks], [None, 0, None])

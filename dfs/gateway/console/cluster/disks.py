@@ -1,4 +1,4 @@
-"""The rows of the Disks page: each disk's model, space, errors, damaged copies and last scrub.  Pure.
+"""The rows of the Disks page: each disk's model, space, errors, damaged copies, last scrub and sync time.  Pure.
 
 They are the facts of `dfs status -v`.  What is not known is None, and never 0.
 """
@@ -10,6 +10,7 @@ from typing import Any
 from dfs.client.health import Health
 from dfs.client.health.layout import Disk
 from dfs.gateway.console.cluster import picture
+from dfs.runtime.units import format_sync_time
 
 
 def rows(health: Health) -> list[dict[str, Any]]:
@@ -33,6 +34,7 @@ def _row(health: Health, disk: Disk, drawn: dict[str, Any]) -> dict[str, Any]:
         "reason": disk.reason,
         "space": {"used": disk.used, "free": disk.free, "is_tight": disk.is_nearly_full} if has_space else None,
         "stats": _stats(health, disk),
+        "sync": None if disk.sync_time is None else {"time": format_sync_time(disk.sync_time), "is_slow": disk.is_slow},
     }
 
 

@@ -1,4 +1,4 @@
-// The page with a row for each disk: its model, space, errors, damaged copies and last scrub.
+// The page with a row for each disk: its model, space, errors, damaged copies, last scrub and sync time.
 
 import { followHealth, health } from "./health.js";
 import { blank, date, h, meter, named, number, prose, size, table, update } from "./ui.js";
@@ -13,6 +13,7 @@ const COLUMNS = [
   ["Errors", ({ stats }) => stats && [figure(stats.errors), h("small", {}, `since ${DAYS.format(stats.since)}`)]],
   ["Damaged copies", ({ stats }) => stats && [figure(stats.damaged), stats.damaged > 0 && repairNote(stats)]],
   ["Last scrub ended", ({ stats }) => stats && (stats.scrub_ended ? date(stats.scrub_ended) : soft("not yet"))],
+  ["Sync time", ({ sync }) => sync && (sync.is_slow ? [h("b.warning", {}, sync.time), h("small", {}, "slow")] : sync.time)],
 ];
 
 export function disksPage(root, signal) {
@@ -34,7 +35,7 @@ function page({ verdict, picture, stale }) {
     table(["Disk", ...COLUMNS.map(([title]) => title)], picture.disks.map(row), "disk-table"),
     h("p.soft.help", {},
       "Errors are reads and writes that failed. A scrub reads all that a disk holds, to find damage. ",
-      "Replace a disk whose counts keep growing. ",
+      "The sync time is how long a small write takes. Replace a disk whose counts keep growing, or that stays slow. ",
       h("a", { href: "manual/doc/monitoring.md#disks" }, "More about disks")),
   ];
 }

@@ -95,6 +95,11 @@ class DisksTests(SynchronousTestCase):
         self.assertEqual(first["stats"], {"since": 5, "errors": 4, "damaged": 2, "repaired": 2, "scrub_ended": 9})
         self.assertEqual((first["space"]["used"], first["space"]["free"], second["stats"]), (75, 100, None))
 
+    def test_sync_time(self):
+        """A row has the disk's sync time if that is known, and says whether the disk is slow."""
+        first, second, *_ = self.rows(served(), sync_time=2.04, is_slow=True)
+        self.assertEqual((first["sync"], second["sync"]), ({"time": "2.0 s", "is_slow": True}, None))
+
     def test_lost(self):
         """A lost disk has no space, and while copies are missing no damage is called repaired."""
         first, *_ = self.rows(served("dead", chunks=9), stats=DiskStats(5, damaged=2))

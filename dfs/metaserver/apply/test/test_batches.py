@@ -15,7 +15,7 @@ from dfs.metaserver.apply.chunks import batches
 from dfs.metaserver.requests.files import open_files
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.transaction import UploadBegan, UploadCommitted
-from dfs.metaserver.test.bench import CHUNK, Bench, sha
+from dfs.metaserver.test.bench import CHUNK, Bench, NodeStates, sha
 from dfs.protocol.errors import (
     BadRequest,
     FileExists,
@@ -224,7 +224,7 @@ class TogetherTests(SynchronousTestCase):
         two = self.bench.store_file("two", 2)
         gone = GetFile("none", None)
         answer = open_files(
-            self.bench.machine.store, b"c" * 16, (GetFile("one", None), gone, GetFile(None, two.file_id)), {}
+            self.bench.machine.store, b"c" * 16, (GetFile("one", None), gone, GetFile(None, two.file_id)), NodeStates()
         )
         found = [(file.info and file.info.name, file.chunk and file.chunk.index) for file in answer.files]
         self.assertEqual(found, [("one", 0), (None, None), ("two", None)])

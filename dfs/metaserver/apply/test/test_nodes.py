@@ -11,7 +11,7 @@ from dfs.metaserver.apply.machine import MAX_STEP_MS
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import DesiredState, Standing
 from dfs.metaserver.tables.schema import pin_of
-from dfs.metaserver.test.bench import Bench
+from dfs.metaserver.test.bench import Bench, NodeStates
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
 from dfs.protocol.levels import LEVEL
 from dfs.protocol.limits import MAX_MESSAGE_TEXT
@@ -71,7 +71,7 @@ class NodeTests(SynchronousTestCase):
         self.assertEqual(self.bench.do(commands.NodeDied(2)).count, 0)
         dead = dict(self.bench.machine.store.scan(b"A", b"E"))
         self.assertEqual([key for key in tables if tables[key] != dead[key]], [b"D\0\0\0\2"])
-        page = queries.list_chunks(self.bench.machine.store, b"c" * 16, 1 << 48 | 1, 0, 10, {})
+        page = queries.list_chunks(self.bench.machine.store, b"c" * 16, 1 << 48 | 1, 0, 10, NodeStates())
         self.assertEqual(len(page.chunks[0].replicas), 3)
         self.assertEqual(self.bench.do(commands.NodeReturned(2)).count, 1)
 

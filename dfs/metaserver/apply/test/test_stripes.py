@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply import commands as c
 from dfs.metaserver.apply.table import level_needed
 from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.test.bench import Bench, sha
+from dfs.metaserver.test.bench import Bench, NodeStates, sha
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import (
     AbortUpload,
@@ -75,7 +75,7 @@ class StripeTests(StripeCase):
         released = codec.encode(evolve(record, fast_hashes=()))
         self.assertEqual(codec.encode(record), released + b"\0\2" + b"".join(fast))
         self.assertEqual(codec.decode(released).fast_hashes, ())
-        page = queries.list_chunks(self.store, bytes(16), command.file_id, 0, 1, {})
+        page = queries.list_chunks(self.store, bytes(16), command.file_id, 0, 1, NodeStates())
         self.assertEqual(page.chunks[0].fast_hashes, fast)
         self.assertEqual(for_level(page, 5).chunks, (evolve(page.chunks[0], fast_hashes=()),))
 

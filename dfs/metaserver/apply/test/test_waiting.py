@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench
+from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench, NodeStates
 from dfs.protocol.errors import FileExists, FileNotFound
 from dfs.protocol.messages import DeleteFile, RestoreFile, TrashCause, TrashCut
 
@@ -38,7 +38,7 @@ class WaitingTests(SynchronousTestCase):
         store = self.bench.machine.store
         for name, file_id in (("a", None), (None, file.file_id)):
             self.assertRaises(FileNotFound, queries.get_file, store, name, file_id)
-        self.assertEqual(len(queries.list_chunks(store, CLUSTER, file.file_id, 0, 10, {}).chunks), 1)
+        self.assertEqual(len(queries.list_chunks(store, CLUSTER, file.file_id, 0, 10, NodeStates()).chunks), 1)
         self.assertEqual(self.counts(), (0, 0, 1, CHUNK, 0))
 
     def test_cut_is_recorded(self):

@@ -8,7 +8,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.commands import Lost
 from dfs.metaserver.healing import inventory_diff as inventories
 from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench, sha
+from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench, NodeStates, sha
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.limits import MAX_BODY
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory
@@ -98,7 +98,7 @@ class QueryTests(SynchronousTestCase):
             if placement.index != 2:
                 self.bench.write(granted, placement)
         self.bench.do(commands.NodeDied(3))
-        states = {1: NodeState.SUSPECT}
+        states = NodeStates({1: NodeState.SUSPECT})
         page = queries.list_chunks(self.store, CLUSTER, granted.file_id, 0, 3, states)
         self.assertEqual(([chunk.index for chunk in page.chunks], page.next_index), ([0, 1], 3))
         first = page.chunks[0]
@@ -153,7 +153,7 @@ class QueryTests(SynchronousTestCase):
         first: int | None = 0
         found: list[int] = []
         while first is not None:
-            page = queries.list_chunks(self.store, CLUSTER, granted.file_id, first, 1000, {})
+            page = queries.list_chunks(self.store, CLUSTER, granted.file_id, first, 1000, NodeStates())
             self.assertLess(len(encode(page)), MAX_BODY)
             found += [chunk.index for chunk in page.chunks]
             first = page.next_index

@@ -24,7 +24,7 @@ from dfs.protocol.messages.metrics import UploadLoad
 from dfs.protocol.messages.safety import FailedStart
 from dfs.protocol.messages.table import TABLE
 from dfs.protocol.test.samples import golden, samples
-from dfs.protocol.values import FileId, Generation, Purpose, Role
+from dfs.protocol.values import FileId, Generation, NodeNumber, NodeState, Purpose, Role
 from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
@@ -67,6 +67,19 @@ class GoldenTests(SynchronousTestCase):
         report = ReportHealth(0, bytes(16), "", 0, 0, 0, 0, 0, version="0.7.0", stats=DiskStats(1, 2, 3))
         older = wire.encode(wire.request_for_level(report, 8))
         self.assertEqual(wire.encode(report).removeprefix(older).hex(), f"01{1:016x}{2:016x}{3:016x}00")
+
+    def test_sync_time_of_level_9(self) -> None:
+        """Older servers get heartbeats without the sync time, and older readers are not told of slow disks."""
+        beat = messages.Heartbeat(NodeNumber(1), bytes(16), bytes(16), 0, 0, 0, 0, 0, 0, 0, (), ())
+        self.assertEqual(wire.request_for_level(attrs.evolve(beat, sync_us=5, is_busy=True), 8), beat)
+
+        def page(is_slow: bool) -> messages.ChunkPage:
+            replica = messages.Replica("a", "a:1", NodeState.ALIVE, is_slow)
+            return messages.ChunkPage(
+                (messages.ChunkInfo(0, bytes(16), Generation(1), 1, bytes(32), (replica,)),), None
+            )
+
+        self.assertEqual(wire.for_level(page(True), 8), page(False))
 
     def test_message_of_level_9(self) -> None:
         """An admin's message follows the fields of level 8."""

@@ -582,6 +582,7 @@ ELSEWHERE = {
     Kind.EVENTS_LATE: f"{_GATEWAY}.test_events.SendingTests.test_refused_event",
     Kind.PROVIDER: f"{_GATEWAY}.test_sso.WebIdentityTests.test_outage",
     Kind.CLONE: "dfs.metaserver.requests.test.test_registration.RegistrationTests.test_a_clone_is_refused",
+    Kind.SLOW_DISK: f"{_SERVE}.test_slow_disks.SlowDiskTests.test_three_disks",
     Kind.SLOW_LINK: f"{_SCENARIOS}.S23.test_one_of_four_drips",
     Kind.HALF_MOVED: "dfs.client.sync.importing.test.test_move.MoveTests.test_kills",
     Kind.EVENTS_LOST: f"{_GATEWAY}.test_events.SendingTests.test_lost_position",
