@@ -42,7 +42,7 @@ class PeerInfo:
     purpose: Purpose
     incarnation: bytes
     trusted: bool
-    address: str  # of the socket, for logs
+    address: str  # of the socket
     founding: bytes = b""  # of its cluster, b"" where it does not know
     user: str = ""  # whose login it proved, "" for none
     key: int = 0  # the number of that login's key
@@ -50,6 +50,7 @@ class PeerInfo:
     level: int = 0  # of the messages that it knows; 0: a release that does not tell
     sealed: bool = False  # whether the connection is encrypted
     token: bytes = b""  # of the temporary key that it proved; ``key`` is then its parent
+    round_trip: float = 0.0  # seconds, if it has connected from another machine and the system tells
 
 
 @frozen

@@ -7,7 +7,9 @@ from collections.abc import Sequence
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, crowding, is_weaker, policy_for, safe_scheme
 
 
-def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, is_whole: bool) -> Scheme | None:
+def next_scheme(
+    policy: Policy | None, machines: Sequence[int], is_empty: bool, is_whole: bool, sites: Sequence[int] = ()
+) -> Scheme | None:
     """Return the default scheme to set now, or None for no change.  A new scheme never survives less than the present
     one.
 
@@ -18,13 +20,19 @@ def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, 
     :param machines: the number of disks in service on each.
     :param is_empty: nothing is stored yet.
     :param is_whole: no disk is missing.
+    :param sites: the number of disks in service at each.
     """
     if not machines:
         return None
     copies = Scheme.copies(min(DEFAULT_COPIES, sum(machines)))
+
+    def survives_less(one: Scheme, other: Scheme) -> bool:
+        return is_weaker(one, other, machines) or (len(sites) > 1 and is_weaker(one, other, sites))
+
+    safe = copies if survives_less(safe_scheme(machines), copies) else safe_scheme(machines)
     if policy is None:
         if is_empty:
-            return safe_scheme(machines)
+            return safe
         return copies if is_whole else None
 
     scheme = policy.scheme
@@ -34,9 +42,9 @@ def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, 
         return None
 
     may_change_scheme = is_empty or not scheme.is_coded
-    if may_change_scheme and is_weaker(scheme, copies, machines):
-        better = safe_scheme(machines) if scheme.is_coded else copies
-        return None if is_weaker(better, scheme, machines) else better
+    if may_change_scheme and survives_less(scheme, copies):
+        better = safe if scheme.is_coded else copies
+        return None if survives_less(better, scheme) else better
 
     # The scheme stays.  It is set again if its limit for a machine must be raised, or can be lowered.
     if is_whole and is_too_strict(policy, machines):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from dfs.client.api import connect
-from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.admin.invitations import hosts_of
+from dfs.client.api import Client, connect
+from dfs.client.errors import FileNotFound, PermissionDenied, Unavailable
 from dfs.client.logins import Login
+from dfs.protocol.messages import Members
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
@@ -34,10 +36,11 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
             raise CommandFailed(f"{machine.in_use()[0][0].path} belongs to another cluster", hint, 2)
         return
     disk = machine.first_disk()
+    await machine.look_up_members(login.meta)
     machine.find_address(login.meta)
     try:
         async with connect(login.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=login) as client:
-            members = await client.membership.members()
+            members = await _first_answer(client, login)
             key, free_name = await client.membership.join(machine.name)
     except (PermissionDenied, FileNotFound) as error:
         raise InvitationRefused(
@@ -51,3 +54,16 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
     else:
         machine.note_lost(disks)
     machine.adopt(disk, ())
+
+
+async def _first_answer(client: Client, login: Login) -> Members:
+    """Ask the cluster for its members.  Raises Unavailable with advice on the invitation's addresses, and DFSError."""
+    try:
+        return await client.membership.members()
+    except Unavailable as error:
+        hint = (
+            f"check that the cluster runs, and that this machine can reach {hosts_of(login)}. If the machines meet in "
+            "another network, such as a VPN, restart `dfs serve` there with --advertise and its address in that "
+            "network. Then run `dfs invite` again"
+        )
+        raise Unavailable(error.message, hint, error.nodes) from error

@@ -67,6 +67,9 @@ SSD_NUMBERS = range(1000, 10_000)
 class ServeOptions:
     """The options of `dfs serve`.  An empty ``address`` or ``name`` is determined automatically.
 
+    :ivar address: the IP address on which the servers listen.
+    :ivar advertise: the address or name under which others reach them, if that is not ``address``.
+    :ivar site: the rack of the chunk servers, or "".
     :ivar hints: addresses of members on other machines, for when those have moved.
     :ivar disk_keys: new disks are encrypted with these, and the cluster's key is sealed on all disks.
     :ivar store: the engine of the tables of a member that is restored.
@@ -87,6 +90,8 @@ class ServeOptions:
     peers: tuple[str, ...] = ()
     base: str = ""
     index_memory: int | None = None
+    advertise: str = ""
+    site: str = ""
 
     @property
     def folders(self) -> tuple[str, ...]:
@@ -130,7 +135,7 @@ class Machine:
     """The named folders of one `dfs serve`, and the config and the cluster key that its disks share.
 
     :ivar key: the newest cluster key of any disk.
-    :ivar host: the address under which others reach this machine.
+    :ivar host: the address or name under which others reach this machine.
     :ivar branch_changes: counts how often its servers have had to forget the members that they knew.
     :ivar followed: the branch in the config as its leader reported it, if this process has gone over to that leader.
     :ivar avoided: the addresses at which members of a foreign branch answer.  Its servers are not given them.
@@ -155,7 +160,8 @@ class Machine:
         ]
         self.key = b""
         self.name = options.name or host_name()
-        self.host = options.address or network.LOOPBACK
+        self.host = options.advertise or options.address or network.LOOPBACK
+        self._looked_up: list[str] = []
         self.config = MachineConfig()
         self.last_served = LastServed(self._system, runtime)
         self.chosen = options.base
@@ -180,7 +186,7 @@ class Machine:
     @property
     def interface(self) -> str:
         """The IP address on which the servers listen."""
-        return self.options.address or ("::" if ":" in self.host else network.EVERYWHERE)
+        return self.options.address or network.interface_for(self.host)
 
     @property
     def cluster(self) -> str:
@@ -323,6 +329,7 @@ class Machine:
             self._note_former_members(served.members)
 
         self.name = self.options.name or origin
+        await self.look_up_members()
         self.find_address()
         self._take_up()
         for path in self.left_out():
@@ -432,8 +439,18 @@ class Machine:
                 disk.record = evolve(record, config=self.config)
 
     def find_address(self, peers: Collection[str] = ()) -> None:
+        """Set :attr:`host` to what the owner has named, or else to the address from which the members are reached."""
+        named = self.options.advertise or self.options.address
+        self.host = named or self._system.own_address([*peers, *self._remote_addresses(), *self._looked_up])
+
+    def _remote_addresses(self) -> list[str]:
         others = [address for name, address in self.config.members.items() if not self.is_local(name)]
-        self.host = self.options.address or self._system.own_address([*peers, *self.options.hints, *others])
+        return [*self.options.hints, *others]
+
+    async def look_up_members(self, peers: Collection[str] = ()) -> None:
+        """Look up the other machines for :meth:`find_address`, if all of them advertise names."""
+        if not (self.options.advertise or self.options.address):
+            self._looked_up = await network.look_up([*peers, *self._remote_addresses()], self._runtime)
 
     def adopt(self, disk: Disk, names: Collection[str]) -> None:
         """Make an empty folder a disk. ``names`` are those of the cluster's disks."""

@@ -39,6 +39,7 @@ def _beside(host: str, disks: Collection[DiskView]) -> DiskView:
         is_leaving=all(disk.is_leaving for disk in disks),
         is_excused=bool(disks) and all(disk.is_excused for disk in disks),
         is_for_metadata=True,
+        site=next((disk.site for disk in disks), ""),
     )
 
 

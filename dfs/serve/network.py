@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import fcntl
+import os
 import socket
 from collections.abc import Iterable
 from contextlib import suppress
 
 from dfs.runtime.address import Address, parse_address
+from dfs.runtime.errors import NameNotFound
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import has_dual_stack
+from dfs.runtime.timeout import result_within
 
 PEER_PORT = 7000
 MEMBER_PORTS = range(7001, 7100)
@@ -22,6 +26,9 @@ LOOPBACK = "127.0.0.1"
 EVERYWHERE = "0.0.0.0"
 BOTH_FAMILIES = "::"
 SIOCGIFADDR = 0x8915
+LOOKUP_TIMEOUT = 1.0
+INNER_INTERFACES = "docker", "br-", "veth", "virbr", "podman", "cni", "lxc", "lxd"
+"""How the names of interfaces begin that lead only to this machine's containers and guests."""
 
 
 def own_address(peers: Iterable[str] = ()) -> str:
@@ -34,9 +41,42 @@ def own_address(peers: Iterable[str] = ()) -> str:
     with suppress(OSError), open("/proc/net/route", encoding="ascii", errors="replace") as file:
         routes = [line.split() for line in file.readlines()[1:]]
         for interface, *_ in sorted(routes, key=lambda route: (int(route[7], 16) != 0, int(route[6]))):
-            with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-                return socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, interface.encode().ljust(256, b"\0"))[20:24])
+            if address := _address_of(interface):
+                return address
     return LOOPBACK
+
+
+def _address_of(interface: str) -> str:
+    """The IPv4 address of a network interface, or "" if it has none."""
+    with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        return socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, os.fsencode(interface).ljust(256, b"\0"))[20:24])
+    return ""
+
+
+def own_addresses() -> dict[str, str]:
+    """This machine's IPv4 addresses at which another machine might reach it, each with the name of its interface."""
+    names = [name for _, name in socket.if_nameindex() if name != "lo" and not name.startswith(INNER_INTERFACES)]
+    return {address: name for name in names if (address := _address_of(name))}
+
+
+async def look_up(peers: Iterable[str], runtime: Runtime) -> list[str]:
+    """Return the IP addresses of the first peer whose name is found soon.  Returns nothing if a peer has an IP address
+    already, because one is enough for :func:`own_address`.
+    """
+    addresses = [parse_address(peer) for peer in peers]
+    if any(address.is_ip for address in addresses):
+        return []
+    for address in addresses:
+        with suppress(NameNotFound):  # the name may come with a VPN, which is not up yet
+            if hosts := await result_within(runtime.reactor, LOOKUP_TIMEOUT, runtime.names.addresses(address.host)):
+                return [str(Address(host, address.port)) for host in hosts]
+    return []
+
+
+def interface_for(host: str) -> str:
+    """The interface on which a machine with this address listens everywhere.  A name may stand for either family."""
+    is_name = not Address(host, 0).is_ip
+    return BOTH_FAMILIES if ":" in host or (is_name and has_dual_stack()) else EVERYWHERE
 
 
 def _family(host: str) -> socket.AddressFamily:

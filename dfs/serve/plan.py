@@ -9,6 +9,7 @@ round plans anew, so a crash loses nothing.  No action deletes anything without 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from attrs import frozen
@@ -149,6 +150,7 @@ def data_disk_views(listed: tuple[NodeInfo, ...], disks: tuple[LocalDisk, ...], 
             is_leaving=node.removing or node.state in LEAVING,
             is_excused=node.state is NodeState.MAINTENANCE,
             fullness=node.fullness,
+            site=node.rack,
         )
         for name, node in nodes_by_name(listed).items()
     }
@@ -420,7 +422,8 @@ def _choose_schemes(seen: Observation, backups: Backups) -> Iterator[Action]:
     # The nodes' chunks cannot tell this: backups of the metadata are not files, and restored files are at no node yet.
     is_empty = not backups.has_files
     policy = seen.default_policy
-    if (scheme := next_scheme(policy, machines, is_empty, is_whole)) is not None:
+    sites = Counter(node.rack for node in nodes if node.state is NodeState.ALIVE)
+    if (scheme := next_scheme(policy, machines, is_empty, is_whole, [*sites.values()])) is not None:
         yield SetDefaultScheme(scheme, policy.scheme if policy else None)
 
 

@@ -136,6 +136,7 @@ class Reconciler:
             raise
 
     async def _round(self) -> View | None:
+        await self._machine.look_up_members()
         self._follow_peers()
         client = await self._connect()
         self.status = None

@@ -352,6 +352,7 @@ class Servers:
         is_plain = disk.contents is not None and disk.contents.is_plain
         arguments += ("--disk-key-file=",) if is_plain else ()  # the others find the disk key in their environment
         arguments += (f"--meta={','.join(machine.addresses)}",)
+        arguments += (f"--rack={machine.options.site}",) if machine.options.site else ()
         version = (disk.path, machine.host, record.port, self._others_version)
         return Wanted(record.name, "dfs-chunk", arguments, version, disk, machine.branch_members)
 

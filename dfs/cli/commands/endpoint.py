@@ -7,7 +7,6 @@ import socket
 import ssl
 import sys
 from contextlib import suppress
-from ipaddress import ip_address
 from shlex import quote
 from typing import Any
 
@@ -40,11 +39,12 @@ class Endpoint:
 
 
 def is_here(gateway: dict[str, Any]) -> bool:
-    """Whether a gateway runs on this machine.  A gateway of `dfs serve` is named after its machine's address."""
-    with suppress(ValueError, OSError):
-        host = ip_address(gateway["name"].rpartition(":")[0])
-        with socket.socket(socket.AF_INET6 if host.version == 6 else socket.AF_INET) as probe:
-            probe.bind((str(host), 0))
+    """Whether a gateway runs on this machine.  A gateway of `dfs serve` is named after its advertised host."""
+    host = gateway["name"].rpartition(":")[0]
+    with suppress(UnicodeError, OSError):
+        family, _, _, _, address = socket.getaddrinfo(host, 0)[0]
+        with socket.socket(family) as probe:
+            probe.bind(address)
         return True
     return False
 

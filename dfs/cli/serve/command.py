@@ -35,7 +35,15 @@ from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
 from dfs.protocol.connecting import floor
 from dfs.protocol.messages import MAX_PEERS
-from dfs.runtime.address import Address, is_http_url, parse_address, parse_addresses, parse_domains, parse_networks
+from dfs.runtime.address import (
+    HOST,
+    Address,
+    is_http_url,
+    parse_address,
+    parse_addresses,
+    parse_domains,
+    parse_networks,
+)
 from dfs.runtime.capacity import usable_memory
 from dfs.runtime.container import platform
 from dfs.runtime.errors import SettingError
@@ -65,6 +73,7 @@ from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
 
 TRASH_DEFAULT = "7d"
+MAX_HOST = 58  # with a port it is the name of a gateway
 OWN_VARIABLES = "DFS_", "MINIO_"
 NO_INVITATION = "give the line that `dfs invite` prints on a machine of the cluster"
 NO_DISK = "name the folder of each disk", "as in `dfs serve ./data` or `dfs serve /mnt/disk*`"
@@ -83,6 +92,18 @@ def _ip(text: str) -> str:
         if not ip_address(text.strip("[]")).is_unspecified:
             return str(ip_address(text.strip("[]")))
     raise argparse.ArgumentTypeError(f"{text!r} is not an IP address of a machine, such as 192.168.1.5")
+
+
+def _host(text: str) -> str:
+    with suppress(ValueError):
+        return _ip(str(ip_address(text.strip("[]"))))
+    name = text.lower().removesuffix(".")
+    is_name = re.fullmatch(HOST, name, re.ASCII) and not name.rpartition(".")[2].isdecimal()
+    if not is_name:
+        raise argparse.ArgumentTypeError(f"{text!r} is not an IP address or a host name; give it without a port")
+    if len(name) > MAX_HOST:
+        raise argparse.ArgumentTypeError(f"the name has more than {MAX_HOST} characters; give a shorter one, or an IP")
+    return name
 
 
 def _listen_address(text: str, min_port: int = 1) -> str:
@@ -182,6 +203,8 @@ VARIABLES: dict[str, Callable[[str], str]] = {
     "processes": _processes,
     "gateway_processes": _gateway_processes,
     "address": _ip,
+    "advertise": _host,
+    "site": _name,
     "domain": _domains,
     "metadata": _folder,
     "gateway": _listen_address,
@@ -200,6 +223,13 @@ def _flags(parser: Parser) -> None:
     add = parser.add_argument
     add("--metadata", metavar="DIR", type=_folder, help="a folder on an SSD, for metadata only (DFS_METADATA)")
     add("--address", metavar="IP", type=_ip, help="listen on this address only (DFS_ADDRESS; default: on all)")
+    add(
+        "--advertise",
+        metavar="HOST",
+        type=_host,
+        help="the address or name at which other machines reach this one, as in a VPN (DFS_ADVERTISE)",
+    )
+    add("--site", metavar="NAME", type=_name, help="where this machine stands; data is spread over sites (DFS_SITE)")
     add(
         "--gateway",
         metavar="[IP:]PORT",
@@ -341,6 +371,8 @@ def _check(options: argparse.Namespace) -> None:
     options.domain = options.domain and ",".join(options.domain)
     options.minio_variables = minio.read_variables(os.environ)
     options.variables = _read_variables(options)
+    if options.advertise and options.address and ip_address(options.address).is_loopback:
+        raise UsageError(f"no other machine reaches --address {options.address}", "leave out --address or --advertise")
     if options.https == "off" and (options.cert or options.cert_key):
         raise UsageError("a certificate needs a port for HTTPS", "leave out --https off")
     options.cert = options.cert and os.path.abspath(options.cert)
@@ -491,6 +523,8 @@ def _serve_options(options: argparse.Namespace, settings: Settings) -> ServeOpti
     return ServeOptions(
         paths=tuple(options.names),
         address=options.address or "",
+        advertise=options.advertise or "",
+        site=options.site or "",
         name=options.name or "",
         any_folder=options.any_folder,
         hints=tuple(map(str, parse_addresses(options.meta or ""))),
@@ -504,6 +538,17 @@ def _serve_options(options: argparse.Namespace, settings: Settings) -> ServeOpti
 def _check_address(options: argparse.Namespace) -> None:
     if options.address and (reason := network.why_not_free(Address(options.address, 0))):
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
+
+
+async def _warn_of_advertised(options: argparse.Namespace, runtime: Runtime, log: Callable[[str], None]) -> None:
+    """Warn if --advertise does not name this machine.  That is no error: a VPN may come late, or a router forward."""
+    if not options.advertise:
+        return
+    given = str(Address(options.advertise, network.PEER_PORT))
+    found = [given] if parse_address(given).is_ip else await network.look_up([given], runtime)
+    if all(network.why_not_free(Address(parse_address(each).host, 0)) for each in found):
+        problem = "is not an address of this machine now" if found else "cannot be looked up now"
+        log(f"--advertise {options.advertise} {problem}; dfs serves as soon as it leads here, as when a VPN is up")
 
 
 async def _install(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
@@ -531,6 +576,7 @@ async def change_service(
     options, settings = await runtime.threads.run(_options_of, plan.after, parser)
     options.json, options.join, options.existing = is_json, invitation, is_existing
     _check_address(options)
+    await _warn_of_advertised(options, runtime, partial(_log, False))
 
     machine = Machine(_serve_options(options, settings), runtime, partial(_log, False))
     is_there = await machine.find_disks()
@@ -572,6 +618,7 @@ def _options_of(service: Unit, parser: Parser) -> tuple[argparse.Namespace, Sett
 async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     log = partial(_log, settings[LOG_FORMAT] == "json")
     _check_address(options)
+    await _warn_of_advertised(options, runtime, log)
 
     given = _serve_options(options, settings)
     if options.read_only:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 
 from dfs.cli.command import Command
@@ -13,6 +14,7 @@ from dfs.client.admin.invitations import (
     INVITATION_LIFETIME,
     LOGIN_PREFIX,
     PREFIX,
+    hosts_of,
     invitation_line,
     is_loopback_only,
     make_invitation,
@@ -25,6 +27,7 @@ from dfs.runtime.container import INNER_ADDRESSES, has_private_network
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
+from dfs.serve import network
 
 
 async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
@@ -35,7 +38,7 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
     login = await make_invitation(client.users, runtime)
     line = invitation_line(login)
     if options.json:
-        print_json({"invitation": line, "user": login.user, "seconds": INVITATION_LIFETIME})
+        print_json({"invitation": line, "user": login.user, "seconds": INVITATION_LIFETIME, "addresses": login.meta})
         return 0
     print(line, flush=True)
     print(
@@ -50,7 +53,26 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
         )
     elif has_private_network():
         print(f"dfs: {INNER_ADDRESSES}", file=sys.stderr)
+    else:
+        print(address_note(login, network.own_addresses()), file=sys.stderr)
     return 0
+
+
+def address_note(login: Login, own: Mapping[str, str]) -> str:
+    """Say where the invited machine will look for the cluster, and how to choose another network if there is one.
+
+    :param own: this machine's addresses, each with its interface.
+    """
+    note = f"The new machine must reach this cluster at {hosts_of(login)}."
+    invited = {parse_address(each).host for each in login.meta}
+    others = [f"{address} ({interface})" for address, interface in own.items() if address not in invited]
+    if not others or invited.isdisjoint(own):
+        return note
+    return (
+        f"{note} This machine also has {', '.join(others)}.\n"
+        "To use another network, such as a VPN, restart `dfs serve` with --advertise ADDRESS, and invite again.\n"
+        "For a service: sudo dfs serve --install --advertise ADDRESS"
+    )
 
 
 def parse_invitation(line: str) -> Login:

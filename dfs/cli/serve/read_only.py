@@ -28,7 +28,19 @@ from dfs.serve.recovery.read_only import ReadOnlyCluster
 from dfs.serve.servers import GatewayAddresses
 from dfs.serve.system import RealSystem
 
-REFUSED = ("join", "peers", "install", "recover", "existing", "mirror", "name", "meta", "gateway_processes")
+REFUSED = (
+    "join",
+    "peers",
+    "install",
+    "recover",
+    "existing",
+    "mirror",
+    "name",
+    "meta",
+    "gateway_processes",
+    "advertise",
+    "site",
+)
 
 
 def check(options: argparse.Namespace) -> None:

@@ -39,3 +39,8 @@ def invitation_line(login: Login) -> str:
 def is_loopback_only(login: Login) -> bool:
     """Whether other machines cannot reach the cluster at the addresses in this login."""
     return all((place := parse_address(each)).is_ip and ip_address(place.host).is_loopback for each in login.meta)
+
+
+def hosts_of(login: Login) -> str:
+    """Name the hosts at which an invited machine looks for the cluster, for a message."""
+    return ", ".join(dict.fromkeys(parse_address(each).host for each in login.meta))

@@ -18,6 +18,7 @@
     own_tables.py        whether its tables are sound and answer
     disk_alarms.py       what to say about a chunk server's disk
     roster.py            the chunk servers: address, space, load
+    distances.py         which chunk servers and writers are near each other
     bad_paths.py         slow links and lost large packets, as chunk servers report them
     slow_disks.py        disks whose syncs take far longer than those of the others
     alarms.py            what an operator must know now

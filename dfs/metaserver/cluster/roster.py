@@ -12,6 +12,7 @@ from attrs import define, field
 
 from dfs.disk.probe import DiskState
 from dfs.disk.watermarks import Fullness, Watermarks, WatermarksOf, watermarks_of
+from dfs.metaserver.cluster.distances import Distances
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.racks import place_of
 from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
@@ -110,6 +111,7 @@ class Roster:
         self._entries: dict[int, ChunkServerEntry] = {}
         self._machines: dict[str, set[int]] = {}  # host -> its nodes that are not dead
         self._reports: dict[int, ReportHealth] = {}  # the latest of each node
+        self.distances = Distances()
         self.changed: set[int] = set()
         self.bad_paths: dict[int, dict[int, int]] = {}
         self.slow: set[int] = set()
@@ -136,6 +138,11 @@ class Roster:
         if peer.incarnation != incarnation or is_other:
             raise Forbidden(f"{peer.name} sent a report for another node's folder")
 
+    def locate(self, number: int, peer: PeerInfo) -> None:
+        """Note from where a node has connected."""
+        if entry := self._entries.get(number):
+            self.distances.note(number, peer, entry.record.rack)
+
     def recorded(self, number: int, record: NodeRecord, life: NodeAdminRecord | None = None) -> None:
         """Update a node's entry from its records in the tables."""
         entry = self._entries.get(number)
@@ -159,6 +166,7 @@ class Roster:
         self._entries.pop(number, None)
         self._reports.pop(number, None)
         self.bad_paths.pop(number, None)
+        self.distances.forget(number)
 
     def keep(self, numbers: Collection[int]) -> None:
         """Drop all nodes except ``numbers``."""

@@ -25,6 +25,11 @@ def rack_of(place: str) -> str:
     return place.partition(_MACHINE)[0]
 
 
+def site_of(rack: str) -> str:
+    """The first level of a rack's path.  `dfs serve --site` names only this level."""
+    return rack.partition("/")[0]
+
+
 @lru_cache(4096)
 def _prefixes(place: str) -> tuple[str, ...]:
     """The failure domains of a place: its rack's path down to each level, prefixed by the level, and then its machine.

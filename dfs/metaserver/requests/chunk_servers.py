@@ -206,6 +206,7 @@ class ChunkServerRequests:
 
     async def _heartbeat(self, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
         self._services.roster.check_speaker(peer, beat.node, beat.incarnation)
+        self._services.roster.locate(beat.node, peer)
         leader = self._leader()
         if leader is not None and leader.loaded:
             return await self._lead(leader, peer, beat)

@@ -78,7 +78,7 @@ class UploadRequests:
         count = _wanted(request.count, request.size, request.chunk_size)
         command = filled(commands.CreateUpload, request, quorum=quorum, wall_ms=self._services.wall_ms(), placements=())
         policy = await self._policy(leader, command, request.scheme)
-        reservation = leader.allocation.reserve()
+        reservation = leader.allocation.reserve(peer)
         placements, striped = reservation.chunks(0, count, command, policy)
         if len(placements) == 1 < count and request.size is not None:  # writers take that for the whole file
             placements = ()
@@ -93,7 +93,7 @@ class UploadRequests:
             upload = await self._with_quorum(leader, request.file_id, upload)
         leader.check()
         count = _wanted(request.count, upload.size, upload.chunk_size) if upload is not None else 0
-        reservation = leader.allocation.reserve()
+        reservation = leader.allocation.reserve(peer)
         placements: tuple[Nodes, ...] = ()
         if upload is not None:
             placements, _ = reservation.chunks(0, count, upload)
@@ -109,7 +109,7 @@ class UploadRequests:
         if request.first_index + count > FIRST_SHARD:
             raise BadRequest(f"a file has at most {FIRST_SHARD} chunks")
         policy = await self._policy(leader, upload, request.scheme)
-        reservation = leader.allocation.reserve()
+        reservation = leader.allocation.reserve(peer)
         placements, striped = reservation.chunks(request.first_index, count, upload, policy)
         command = commands.AllocateChunks(request.file_id, request.epoch, request.first_index, placements, striped)
         placed = await self._placed(leader, reservation, command, Placements, upload)
@@ -123,7 +123,7 @@ class UploadRequests:
         leader.check()
         roster = self._services.roster
         avoid = {number for number in map(roster.find, request.avoid) if number is not None}
-        reservation = leader.allocation.reserve()
+        reservation = leader.allocation.reserve(peer)
         length = min(upload.chunk_size, upload.size or MAX_CHUNK_SIZE, MAX_CHUNK_SIZE)
         nodes = reservation.chunk(request.index, upload.replication, length, avoid, request.preference)
         if len(nodes) < _quorum(leader, upload):  # better a node that failed before than none
@@ -193,7 +193,7 @@ class UploadRequests:
         check_replication(request.replication)
         if not request.uploads:
             raise BadRequest("a batch of no uploads")
-        reservation = leader.allocation.reserve()
+        reservation = leader.allocation.reserve(peer)
         length = sum(upload.size for upload in request.uploads)
         quorum = leader.write_quorum(request.replication)
         nodes = reservation.chunk(0, request.replication, length) if length else ()
