@@ -72,6 +72,7 @@ SLOW_DISK_LEVEL = LEVEL_9  # a heartbeat has the disk's sync time, and readers a
 DEFAULT_HISTORY_LEVEL = LEVEL_9  # buckets inherit a window of history and schedules of snapshots
 MESSAGE_LEVEL = LEVEL_9  # a gateway sends an admin's own message to the targets of notifications
 STORED_TARGET_LEVEL = LEVEL_9  # the tables keep a mirror's target and its left-out buckets; `dfs serve` runs it
+SITE_LEVEL = LEVEL_9  # the census counts the lost sites that are survived
 
 LEVEL = LEVEL_9
 """This program's feature level: no ``Since`` in its messages is higher."""

@@ -53,7 +53,7 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
     known: list[Disk | Member] = [*layout.disks, *layout.members]
     words = options.lose or options.drain or ()
     named = {word for word in words if any(_is_named(each, [word], layout) for each in known)}
-    _check_named(options, named, lost)
+    _check_named(options, named, lost, layout)
 
     sound = [server for server in servers if not loses(server) and not bad_disks([server])]
     places = sum(server.state in PLACES for server in sound)
@@ -109,13 +109,17 @@ async def _rate(client: Client, given: int | None) -> tuple[int, str]:
     return found.allowed, "the rate that the limits allow: none was measured yet"
 
 
-def _check_named(options: argparse.Namespace, known: set[str], lost: list[ChunkServerInfo]) -> None:
-    """Raise CommandFailed if a given name or rack matches no server."""
+def _check_named(options: argparse.Namespace, known: set[str], lost: list[ChunkServerInfo], layout: Layout) -> None:
+    """Raise CommandFailed if a given name, rack or site matches no server."""
     unknown = sorted(set(options.lose or options.drain or ()) - known)
     if unknown:
         raise CommandFailed(f"there is no chunk server {', '.join(unknown)}", "`dfs status` names them", 3)
     if not lost and options.lose_rack is not None:
         raise CommandFailed(f"no chunk server is in the rack {options.lose_rack}", "`dfs status` names them", 3)
+    if options.lose_site is not None and options.lose_site not in layout.sites | {each.rack for each in lost}:
+        named = ", ".join(sorted(layout.sites - {""}))
+        hint = f"the sites are {named}" if named else "`dfs serve --site NAME` names that of a machine"
+        raise CommandFailed(f"no machine is at the site {options.lose_site}", hint, 3)
 
 
 def _uploads(left: int, health: Health, replication: int) -> str:
@@ -151,14 +155,15 @@ def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> 
 
 
 def metadata_loss(options: argparse.Namespace, layout: Layout) -> dict[str, Any]:
-    """Predict what the loss does to the metadata servers.  It takes those that are named, those on a lost rack's
-    machines, and those on a lost disk.
+    """Predict what the loss does to the metadata servers.  It takes those that are named, those on the machines of a
+    lost rack or site, and those on a lost disk.
     """
     asked = set(options.lose or ())
     loses, _ = _losing(options, layout)
     disks = [disk for disk in layout.disks if loses(disk)]
     lost = layout.members_on({disk.host for disk in disks if options.lose_rack}, disks)
     lost |= {each.name for each in layout.members if _is_named(each, asked, layout)}
+    lost |= {each.name for each in layout.members if each.site == options.lose_site}
     left = sum(each.is_up and each.name not in lost for each in layout.members)
     return {"members": len(layout.members), "lost": sorted(lost), "left": left, "outcome": metadata_after(layout, lost)}
 
@@ -171,8 +176,8 @@ def _losing(
         names = {disk.name for disk in layout.disks if _is_named(disk, asked, layout)}
         verb = "drain" if options.drain else "lose"
         return lambda node: node.name in names, f"{verb} {', '.join(sorted(names or asked))}"
-    rack = options.lose_rack
-    return lambda node: node.rack == rack or node.rack.startswith(f"{rack}/"), f"lose the rack {rack}"
+    noun, rack = ("rack", options.lose_rack) if options.lose_site is None else ("site", options.lose_site)
+    return lambda node: node.rack == rack or node.rack.startswith(f"{rack}/"), f"lose the {noun} {rack}"
 
 
 def show(document: dict[str, Any], drain: bool, layout: Layout) -> str:
@@ -289,6 +294,7 @@ def _whatif_flags(parser: Parser) -> None:
         help="lose these servers for good; give names, hosts, mount points or HOST:PATH",
     )
     what.add_argument("--lose-rack", metavar="RACK", help="lose this rack and all racks below it")
+    what.add_argument("--lose-site", metavar="SITE", help="lose all machines of this `dfs serve --site`")
     what.add_argument(
         "--drain", action="extend", metavar="NODE[,NODE...]", type=_nodes, help="empty these chunk servers"
     )

@@ -145,6 +145,10 @@ def _health(health: Health) -> Iterable[Family]:
         machines = tuple(({"by": by}, losses.machines) for by, losses in kinds.items())
         yield Family("survived_disks", "How many more lost disks are survived.", disks)
         yield Family("survived_machines", "How many more lost machines are survived.", machines)
+        if found.sites is not None:
+            sites = {"files": found.sites.files, "names": found.sites.names, "service": found.sites.without_pause}
+            samples = tuple(({"by": by}, count) for by, count in sites.items())
+            yield Family("survived_sites", "How many more lost sites are survived, if there are several.", samples)
         yield one("survived_age_seconds", "The age of that count; 0 if no file has changed since.", health.counted_ago)
 
 

@@ -9,6 +9,7 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
     assessment  the one function from the facts to the Health
     layout      the disks, members and machines, and what people call them
     survival    which losses the bytes and the names survive
+    sites       the same for the loss of a site
     capacity    how much more fits, whether uploads work, and when the disks will be full
     problems    what is wrong: one problem for one event
     advice      what to do: the one source of it
@@ -19,7 +20,30 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
     words       numbers and lists in sentences
 """
 
-from dfs.client.health.answer import Advice, Capacity, Health, Losses, Problem, Room, Survival, Tone, Verdict
+from dfs.client.health.answer import (
+    Advice,
+    Capacity,
+    Health,
+    Losses,
+    Problem,
+    Room,
+    SiteSurvival,
+    Survival,
+    Tone,
+    Verdict,
+)
 from dfs.protocol.messages import ProblemKind
 
-__all__ = ["Advice", "Capacity", "Health", "Losses", "Problem", "ProblemKind", "Room", "Survival", "Tone", "Verdict"]
+__all__ = [
+    "Advice",
+    "Capacity",
+    "Health",
+    "Losses",
+    "Problem",
+    "ProblemKind",
+    "Room",
+    "SiteSurvival",
+    "Survival",
+    "Tone",
+    "Verdict",
+]

@@ -124,17 +124,28 @@ class Losses:
 
 
 @frozen
+class SiteSurvival:
+    """How many lost sites are survived.  The fields mean what those of :class:`Survival` do."""
+
+    files: int
+    names: int
+    without_pause: int
+
+
+@frozen
 class Survival:
     """The further losses that the cluster would survive.  Servers that are silent now are not counted on.
 
     :ivar files: the bytes of every file are left, also of those in the trash, in versions and in snapshots.
     :ivar names: a metadata server is left.  Going on from it may take a recovery, which may cost the last changes.
     :ivar without_pause: reads and uploads go on by themselves.
+    :ivar sites: the same for the sites of `dfs serve --site`.  None unless there are several.
     """
 
     files: Losses
     names: Losses
     without_pause: Losses
+    sites: SiteSurvival | None = None
 
     @property
     def total(self) -> Losses:

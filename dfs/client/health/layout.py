@@ -89,6 +89,11 @@ class Disk:
         return host_of(self.address)
 
     @property
+    def site(self) -> str:
+        """The first level of its rack, which is all that `dfs serve --site` sets."""
+        return self.rack.partition("/")[0]
+
+    @property
     def is_lost(self) -> bool:
         return self.state is NodeState.DEAD or self.condition is DiskState.FAILED
 
@@ -127,6 +132,7 @@ class Member:
     :ivar disk: under `dfs serve` the name of the disk that it lies on, and else "".
     :ivar path: its folder, or that of its disk; "" if it is not known.
     :ivar is_up: it answered, or the leader hears it.
+    :ivar site: that of its machine, or "".
     """
 
     name: str
@@ -138,6 +144,7 @@ class Member:
     path: str = ""
     is_encrypted: bool = False
     version: str = ""
+    site: str = ""
 
     @property
     def host(self) -> str:
@@ -173,6 +180,11 @@ class Layout:
         for disk in self.disks:
             found.setdefault(disk.host, []).append(disk)
         return found
+
+    @property
+    def sites(self) -> set[str]:
+        """The sites of the disks that are not lost, and of the members.  "" stands for machines that name none."""
+        return {disk.site for disk in self.disks if not disk.is_lost} | {member.site for member in self.members}
 
     @cached_property
     def drives(self) -> Counter[Drive]:
@@ -383,6 +395,9 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
         version = view.version if view else ""
         address = _at(moved.get(disk_name), each.address)
         members.append(Member(each.name, address, drive, disk_name, is_up, is_voter, path, is_encrypted, version))
+
+    sites = {disk.host: disk.site for disk in sorted(disks, key=lambda disk: not disk.is_down)}  # the living ones last
+    members = [evolve(member, site=sites.get(member.host, "")) for member in members]
 
     gateway_hosts = frozenset(host_of(each.name).strip("[]") for each in best.gateways if not each.is_silent)
     platforms = frozenset((host_of(each.name).strip("[]"), each.platform) for each in best.gateways)

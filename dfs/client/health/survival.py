@@ -13,6 +13,7 @@ from dfs.client.health import advice
 from dfs.client.health.answer import Losses, Survival
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
+from dfs.client.health.sites import site_sentence, site_survival
 from dfs.client.health.words import NUMBERS, count, joined, listed, spelled
 from dfs.protocol.messages import LostFiles
 from dfs.protocol.redundancy import Scheme, drives_survived, machines_survived
@@ -69,7 +70,8 @@ def survival(facts: Facts) -> Survival | None:
     writable = [disk for disk in layout.disks if disk.is_working and disk.free]
     uploads = _leaving(writable, facts.write_quorum) if len(writable) >= facts.write_quorum else files
     majority = sum(member.is_voter for member in layout.members) // 2 + 1
-    return Survival(files, of_names(layout), files & uploads & _leaving(_voters(layout), majority))
+    without_pause = files & uploads & _leaving(_voters(layout), majority)
+    return Survival(files, of_names(layout), without_pause, site_survival(facts, _voters(layout)))
 
 
 def of_scheme(scheme: Scheme, layout: Layout) -> Losses:
@@ -239,7 +241,7 @@ def stop(found: Survival | None, layout: Layout) -> str:
 
 
 def limits(found: Survival, layout: Layout, tells_stop: bool) -> str:
-    """The caveats after a headline about ``found.total``: a whole machine, the metadata, and pauses of the service.
+    """The caveats after a headline about ``found.total``: a whole machine or site, the metadata, and pauses.
 
     :param tells_stop: include the sentences of :func:`stop`, which name the command for an emergency.
     """
@@ -249,4 +251,4 @@ def limits(found: Survival, layout: Layout, tells_stop: bool) -> str:
         machine = f"{what} would not survive the loss of a whole machine."
     names = "" if found.names.disks >= found.files.disks else _names_only(layout)
     pause = _pause(found, layout) if tells_stop or not stop(found, layout) else ""
-    return joined(names or machine, pause)
+    return joined(names or machine, site_sentence(found.sites, layout), pause)

@@ -28,12 +28,13 @@ Loss = Literal["present", "past", "shared"]
 @record
 class FailureDomains:
     """The drive and the machine of a chunk server that is not lost.  Servers with the same ``drive`` fail together.
-    ``is_sure`` says that it answers now.
+    ``is_sure`` says that it answers now.  ``site`` is None if sites are not counted.
     """
 
     drive: Hashable
     machine: str
     is_sure: bool
+    site: str | None = None
 
 
 class Margin(NamedTuple):
@@ -46,6 +47,14 @@ class Margin(NamedTuple):
     sure: int
     disks: int
     machines: int
+    sites: int | None = None
+
+    @classmethod
+    def of(cls, group: ChunkGroup) -> Margin:
+        return cls(group.scheme, group.left, group.sure, group.disks, group.machines, group.sites)
+
+    def group(self, chunks: int, length: int) -> ChunkGroup:
+        return ChunkGroup(self.scheme, self.left, self.sure, self.disks, self.machines, chunks, length, self.sites)
 
 
 @define
@@ -73,7 +82,7 @@ class Tally:
     @classmethod
     def of(cls, kept: CensusRecord) -> Tally:
         lost = kept.lost or LostFiles()
-        groups = {Margin(each.scheme, each.left, each.sure, each.disks, each.machines): each for each in kept.groups}
+        groups = {Margin.of(each): each for each in kept.groups}
         return cls(
             Counter({margin: group.chunks for margin, group in groups.items()}),
             Counter({margin: group.bytes for margin, group in groups.items()}),
@@ -89,7 +98,7 @@ class Tally:
 
     def groups(self) -> list[ChunkGroup]:
         """The groups of chunks, weakest first."""
-        groups = [ChunkGroup(*each, chunks, self.bytes[each]) for each, chunks in self.chunks.items()]
+        groups = [each.group(chunks, self.bytes[each]) for each, chunks in self.chunks.items()]
         return sorted(groups, key=lambda each: (each.left >= each.scheme.data, each.disks, each.machines, each.sure))
 
     def lost_files(self) -> LostFiles | None:
@@ -104,12 +113,14 @@ def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int
     """
     pieces = [found for nodes in holders if (found := [places[node] for node in nodes if node in places])]
     sure = [first for each in pieces if (first := next((place for place in each if place.is_sure), None))]
+    sites = Counter(place.site for place in sure)
     return Margin(
         scheme,
         min(len(pieces), scheme.pieces),
         min(len(sure), scheme.pieces),
         min(scheme.parity, losses_survived(scheme, Counter(place.drive for place in sure).values())),
         min(scheme.parity, losses_survived(scheme, Counter(place.machine for place in sure).values())),
+        None if None in sites else min(scheme.parity, losses_survived(scheme, sites.values())),
     )
 
 

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import FAILED_START_LEVEL, LEVEL_6, LEVEL_7, SUPERSEDED_LEVEL, UNSAFE_LEVEL
+from dfs.protocol.levels import FAILED_START_LEVEL, LEVEL_6, LEVEL_7, LEVEL_9, SUPERSEDED_LEVEL, UNSAFE_LEVEL
 from dfs.protocol.limits import MessageText
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.redundancy import Scheme
@@ -184,6 +184,7 @@ class ChunkGroup:
 
     ``left`` of the copies or shards of each are on disks that are not lost, and ``sure`` ones on disks that answer now.
     By the sure ones, each chunk can be read after the loss of any ``disks`` drives, or of any ``machines`` machines.
+    The same holds for ``sites``, the first level of the racks.  It is None if all disks are at one site.
     """
 
     scheme: Scheme
@@ -193,6 +194,7 @@ class ChunkGroup:
     machines: U8
     chunks: U64
     bytes: U64
+    sites: Annotated[U8 | None, Since(LEVEL_9)] = None
 
 
 @record

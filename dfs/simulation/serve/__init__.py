@@ -11,6 +11,7 @@
     ledger     checks that only an event takes the last piece or entry away
     served     checks that no machine steps back from what it has served
     indexes    checks that the replicas which a chunk server lists are on its drive
+    sites      checks that the loss of a site is survived as status says
     owner      what the owner types and sees
     events     the faults and actions that a seed draws
     slowness   the event of a slow drive, which must slow nobody

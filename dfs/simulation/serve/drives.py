@@ -181,9 +181,11 @@ class SimulatedSystem:
     :ivar mounts: the file systems by mount point.  That of a failed drive stays until it is unmounted.
     :ivar memory: what the system's own disk remembers.
     :ivar outage: what the running `dfs serve` has published.
+    :ivar home_ip: the address of its default route if no other machine reaches that, and else "".
     """
 
     def __init__(self, host: SimulatedHost) -> None:
+        self.home_ip = ""
         self.mounts: dict[str, SimulatedDisk] = {}
         self.memory: dict[str, str] = {}
         self.outage: ServeOutage | None = None
@@ -241,7 +243,7 @@ class SimulatedSystem:
         self.outage = outage
 
     def own_address(self, peers: Iterable[str]) -> str:
-        return self._ip
+        return self.home_ip or self._ip
 
     def why_not_free(self, place: Address) -> str:
         return ""

@@ -29,9 +29,10 @@ from dfs.simulation.serve.holdings import gives_file, is_shut_out
 from dfs.simulation.serve.indexes import check_indexes
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
-from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix
+from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix, with_sites
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.serve.rest import Rest, Work
+from dfs.simulation.serve.sites import check_sites
 from dfs.simulation.thresholds.draw import REAL, draw_thresholds
 from dfs.simulation.thresholds.table import Needs
 from dfs.simulation.workload.plan import Result, result_of
@@ -93,6 +94,8 @@ class Hunt:
     async def run(self, is_ordinary: bool) -> None:
         dice = Dice(self.world.random("mix"))
         mix = draw_ordinary_mix(dice, self.owner.thresholds) if is_ordinary else draw_mix(dice)
+        if is_ordinary:
+            mix = with_sites(mix, Dice(self.world.random("sites")))
         self.world.note(f"mix: {mix}")
         try:
             await self._begin(mix, dice)
@@ -101,6 +104,7 @@ class Hunt:
             await self.finish(dice.chance(0.5), partial(self._work, dice=dice, delete_chance=0.8))
             if is_ordinary:
                 assert self.owner.ledger.is_whole, "ordinary events have needed a recovery"
+                await check_sites(self.owner)
                 await check_indexes(self.owner)
             if health := await self.owner.health():
                 self.operations["discard"] += await self.owner.discard(health)
@@ -112,6 +116,8 @@ class Hunt:
         owner = self.owner
         owner.lifetimes = mix.lifetimes
         owner.settles = False
+        owner.sites = iter(mix.sites)
+        owner.has_vpn = mix.has_vpn
         for number, disks in enumerate(mix.disks):
             await owner.add_machine(disks, has_ssd=mix.has_ssd and not number)
         await self._work(owner.machines[0], dice)

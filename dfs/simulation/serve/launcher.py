@@ -198,6 +198,7 @@ def _chunk_server(
         listen=f"tcp:{PORT}",
         advertise=flags["advertise"],
         meta=tuple(flags["meta"].split(",")),
+        rack=flags.get("rack", ""),
         key=key,
         quarantine=lifetimes.quarantine,
         **thresholds.settings_of(ChunkServerConfig),

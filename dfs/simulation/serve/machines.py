@@ -34,6 +34,8 @@ class ServedMachine:
     :ivar leaves_out: a start does not name that path at all.
     :ivar peers: the hosts of --peers, who share the ``secret``.
     :ivar hints: the addresses of --meta.
+    :ivar site: of --site.
+    :ivar advertise: of --advertise.
     :ivar state: of the latest start, while it runs.
     :ivar messages: all that `dfs serve` has said here.
     :ivar on_message: is called with each line of that.
@@ -52,6 +54,8 @@ class ServedMachine:
         self.leaves_out = False
         self.peers: tuple[str, ...] = ()
         self.hints: tuple[str, ...] = ()
+        self.site = ""
+        self.advertise = ""
         self.index_memory: int | None = None
         self.secret = b"of the peers"
         self.state: Machine | None = None
@@ -64,6 +68,11 @@ class ServedMachine:
         self.on_message: Callable[[str], None] = lambda message: None
         self._made = 0
         self._messages_before_start = 0
+
+    def move_behind_vpn(self) -> None:
+        """Let the default route lead into a home network that no other machine reaches, and advertise the VPN."""
+        self.system.home_ip = f"192.168.0.{self.host.ip.rpartition('.')[2]}"
+        self.advertise = self.host.ip
 
     # ---- drives
 
@@ -136,7 +145,7 @@ class ServedMachine:
         options = ServeOptions(
             paths, name=self.name, hints=self.hints, store="memory", metadata=metadata, peers=self.peers, base=base
         )
-        options = evolve(options, index_memory=self.index_memory)
+        options = evolve(options, index_memory=self.index_memory, site=self.site, advertise=self.advertise)
         self._messages_before_start = len(self.messages)
         runtime = evolve(self.host.runtime, threads=DriveThreads(self.host.runtime.threads, self.system))
         self.state = state = Machine(options, runtime, self._log, self.system)

@@ -9,7 +9,7 @@ but nothing is put back, cloned or recovered.  Most of them begin as owners do, 
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.simulation.serve import ageing, events, images, slowness
 from dfs.simulation.serve.events import Event
@@ -76,6 +76,8 @@ class Mix:
     :ivar panic: the chance that the owner types `--recover` after a step, without any advice.
     :ivar is_ordinary: the cluster must do without a recovery, so the owner follows no advice to recover.
     :ivar ageing: events that happen once each, between the others, in order to cross the small thresholds.
+    :ivar sites: of the machines in turn, also of those that join later.
+    :ivar has_vpn: the default route of each machine leads nowhere, so it advertises another address.
     """
 
     disks: tuple[int, ...]
@@ -88,6 +90,8 @@ class Mix:
     lifetimes: Lifetimes
     is_ordinary: bool = False
     ageing: tuple[Event, ...] = ()
+    sites: tuple[str, ...] = ()
+    has_vpn: bool = False
 
     @property
     def takes_images(self) -> bool:
@@ -96,7 +100,8 @@ class Mix:
     def __str__(self) -> str:
         kinds = ", ".join(kind[0].__name__ for kind in (*self.kinds, *zip(self.ageing)))
         owner = f"haste {self.haste}; panic {self.panic}"
-        return f"disks {self.disks}; {kinds}; cuts {self.cuts_links}; {owner}; {self.lifetimes}"
+        machines = f"disks {self.disks}; sites {self.sites}; VPN {self.has_vpn}"
+        return f"{machines}; {kinds}; cuts {self.cuts_links}; {owner}; {self.lifetimes}"
 
 
 def draw_ordinary_mix(dice: Dice, thresholds: Thresholds) -> Mix:
@@ -127,6 +132,19 @@ def draw_ordinary_mix(dice: Dice, thresholds: Thresholds) -> Mix:
         is_ordinary=True,
         ageing=tuple(dice.shuffled(crossings)),
     )
+
+
+def with_sites(mix: Mix, dice: Dice) -> Mix:
+    """Put the machines of some ordinary plans into homes behind a VPN.
+
+    Of three machines two may share a home.  Then a fourth one may make a third home, to which a copy of each chunk and
+    a member have to move.
+    """
+    if len(mix.disks) < 2 or not dice.chance(0.6):
+        return mix
+    sites = dice.pick(["abcd", "aabc", "aabc", "abab", ""])
+    disks = (*mix.disks, 1) if sites == "aabc" and len(mix.disks) == 3 else mix.disks
+    return evolve(mix, disks=disks, sites=tuple(sites), has_vpn=dice.chance(0.8))
 
 
 def draw_mix(dice: Dice) -> Mix:

@@ -101,6 +101,8 @@ class Owner:
     :ivar retiring: the names of the disks for which `dfs retire` was typed.
     :ivar may_need_recovery: an event has taken members away, so the rest may never find a leader.
     :ivar settles: once there is an image, a change is followed by a pause in which all members apply it.
+    :ivar sites: those of the machines that are added from now on.
+    :ivar has_vpn: these machines reach each other only at the addresses that they advertise.
     """
 
     def __init__(self, world: World) -> None:
@@ -120,6 +122,8 @@ class Owner:
         self.has_started_a_clone = False
         self.has_had_a_loose_cable = False
         self.settles = True
+        self.sites: Iterator[str] = iter(())
+        self.has_vpn = False
         self._joining: list[ServedMachine] = []
         self._host = world.host("owner")
         self._login: Login | None = None
@@ -384,6 +388,9 @@ class Owner:
             async with self.client() as client:
                 invitation = await make_invitation(client.users, self._host.runtime)
         machine = self._new_machine(next(self._names))
+        machine.site = next(self.sites, "")
+        if self.has_vpn:
+            machine.move_behind_vpn()
         for _ in range(disks):
             machine.plug()
         machine.metadata = machine.plug() if has_ssd else ""
