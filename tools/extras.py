@@ -39,6 +39,7 @@ LOWEST = ROOT / ".build" / "lowest"
 NEWEST = ROOT / ".build" / "newest"
 ENGINE = ROOT / "tools" / "engine.sh"
 PACKAGES = {
+    "age": "age",
     "cc": "gcc libc6-dev",
     "chromium": "chromium",
     "debootstrap": "debootstrap",

@@ -171,7 +171,8 @@ class Mirrors(MirrorTargets):
         A cluster that has users or buckets of its own gets only files.
 
         :param copy: ``s3://BUCKET/PREFIX``, or ``dfs:FOLDER``.
-        :param key: the backup key that :meth:`add_all` returned.  Without it the users do not come back.
+        :param key: the backup key that :meth:`add_all` returned.  Without it the users do not come back, and an
+            encrypted copy opens only in the cluster of its mirror.
         :param login: for the cluster that has the copy, unless that is this one.
         :param force: replace files that differ from the copy.
         :param at: take the copy as it was at this time.
@@ -197,6 +198,7 @@ class Mirrors(MirrorTargets):
         copy: str,
         folder: str,
         *,
+        key: str = "",
         without_locks: bool = False,
         login: Login | str | None = None,
         force: bool = False,
@@ -219,7 +221,7 @@ class Mirrors(MirrorTargets):
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
         return await calls.restore_folder(
-            self._context, copy, folder, login, transfer, recorder, force=force, at=at, without_locks=without_locks
+            self._context, copy, folder, login, transfer, recorder, key, force=force, at=at, without_locks=without_locks
         )
 
     async def restore_lost(
@@ -227,6 +229,7 @@ class Mirrors(MirrorTargets):
         copy: str,
         folder: str | None = None,
         *,
+        key: str = "",
         login: Login | str | None = None,
         force: bool = False,
         at: str | None = None,
@@ -249,7 +252,7 @@ class Mirrors(MirrorTargets):
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
         return await calls.restore_lost_files(
-            self._context, copy, login, transfer, recorder, folder=folder, force=force, at=at
+            self._context, copy, login, transfer, recorder, key, folder=folder, force=force, at=at
         )
 
     async def times(
@@ -257,6 +260,7 @@ class Mirrors(MirrorTargets):
         copy: str,
         *,
         every: bool = False,
+        key: str = "",
         login: Login | str | None = None,
         endpoint_url: str | None = None,
         profile: str | None = None,
@@ -264,8 +268,9 @@ class Mirrors(MirrorTargets):
         """The states of a copy that a restore can take with ``at``, oldest first, as `dfs mirror times` lists them.
 
         :param every: list all.  By default there is one for each hour of the last day, and one for each day before.
+        :param key: the backup key, if the copy is encrypted.
         """
         from dfs.client.sync import calls
 
         transfer = calls.transfer_options(self._context, None, endpoint_url=endpoint_url, profile=profile)
-        return await calls.mirror_times(self._context, copy, login, transfer, every)
+        return await calls.mirror_times(self._context, copy, login, transfer, every, key)

@@ -25,11 +25,11 @@ def read_key(path: str) -> BackupKey:
         raise CommandFailed(f"{path}: {error.message}", error.hint, 2) from None
 
 
-def make_key_file(path: str, runtime: Runtime) -> bool:
+def make_key_file(path: str, runtime: Runtime, is_for_encryption: bool = False) -> bool:
     """Write a new key to this file, unless the file exists.  Returns whether it did.  Raises CommandFailed."""
     try:
         with open(path, "x", encoding="ascii", opener=partial(os.open, mode=0o600)) as file:
-            file.write(BackupKey(runtime.entropy(KEY_LENGTH)).line() + "\n")
+            file.write(BackupKey(runtime.entropy(KEY_LENGTH), is_for_encryption).line() + "\n")
             file.flush()
             os.fsync(file.fileno())
     except FileExistsError:

@@ -111,6 +111,8 @@ def _add_flags(parser: Parser) -> None:
 
 def _check_add(options: argparse.Namespace) -> None:
     check_scope(options, "photos")
+    if options.backup_key and not options.all:
+        raise UsageError("--backup-key works only with --all", "the copy of one bucket has no users")
     if options.all and not options.backup_key:
         raise UsageError("--all needs a file for the key that encrypts the users", "add --backup-key backup.key")
 
@@ -118,8 +120,6 @@ def _check_add(options: argparse.Namespace) -> None:
 def check_scope(options: argparse.Namespace, example: str) -> None:
     if options.all == (options.folder is not None):
         raise UsageError(f"name one bucket, such as {example}, or give --all", "")
-    if options.backup_key and not options.all:
-        raise UsageError("--backup-key works only with --all", "the copy of one bucket has no users")
 
 
 def _exempt_flags(parser: Parser) -> None:

@@ -30,6 +30,7 @@ from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.mirror.restore_lost import restore_lost
 from dfs.client.sync.mirror.times import copy_times
 from dfs.client.sync.options import SCHEME, TransferOptions
+from dfs.protocol.security.backup_keys import BackupKey
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
@@ -44,6 +45,10 @@ KEYS_WORK = "The S3 keys of users work as before, and so do those from DFS_ACCES
 NEW_KEYS = """In a new cluster, two kinds of key must be replaced:
   a `login1:` line: `dfs user key NAME` prints a new one
   the key that `dfs login --s3` printed for admin: that command prints the new one"""
+
+
+def _key(options: argparse.Namespace) -> BackupKey | None:
+    return read_key(options.backup_key) if options.backup_key else None
 
 
 async def promote(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
@@ -75,7 +80,7 @@ async def restore(options: argparse.Namespace, settings: Settings, runtime: Runt
     if options.all:
         return await _restore_all(options, setup, printer)
     done = await recover.restore(
-        setup, options.target, options.folder, options.force, options.at, options.without_locks
+        setup, options.target, options.folder, options.force, options.at, options.without_locks, _key(options)
     )
     time = "" if done.time_ms is None else f" as of {show_time(done.time_ms)}"
     is_complete = done.is_complete and not printer.tally.code()
@@ -84,7 +89,7 @@ async def restore(options: argparse.Namespace, settings: Settings, runtime: Runt
 
 
 async def _restore_lost(options: argparse.Namespace, setup: Setup, printer: Printer) -> int:
-    done = await restore_lost(setup, options.target, options.folder, options.force, options.at)
+    done = await restore_lost(setup, options.target, options.folder, options.force, options.at, _key(options))
     if not done.restored and not done.failed and not options.json:
         printer.say("no file is known to be unreadable; `dfs fsck --repair` reads all files, and finds further damage")
         return 0
@@ -106,7 +111,7 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
         printer.say(f"ready for use: {', '.join(buckets) or 'no bucket'}; the other buckets follow", ready=buckets)
         sys.stdout.flush()
 
-    key = read_key(options.backup_key) if options.backup_key else None
+    key = _key(options)
     rights = approve if options.rights else None
     done = await restore_all(
         setup, options.target, key, options.force, options.at, rights, options.old_keys, options.first, ready
@@ -124,7 +129,7 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
 
 async def times(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     setup = setup_of(options, settings, runtime, Printer(options.json, bar))
-    found = await copy_times(setup, options.target, options.every)
+    found = await copy_times(setup, options.target, options.every, _key(options))
     if options.json:
         for each in found:
             print_json(asdict(each) | {"time": show_time(each.time_ms)})
@@ -160,7 +165,9 @@ def _restore_flags(parser: Parser) -> None:
     add("folder", nargs="?", type=parse_folder, help=text)
     add("--lost", action="store_true", help="restore only the files that cannot be read, and check their digests")
     add("--all", action="store_true", help="restore all buckets of a mirror that was added with --all")
-    add("--backup-key", metavar="FILE", help="with --all: restore the users and their keys too")
+    add(
+        "--backup-key", metavar="FILE", help="opens an encrypted backup, and with --all brings the users and their keys"
+    )
     text = "with --all: restore these buckets and the users before the other buckets"
     add("--first", nargs="+", action="extend", default=[], type=shared.top, metavar="BUCKET", help=text)
     text = "with --all: give the users, public access and other settings also to a cluster in use; it names them first"
@@ -177,7 +184,6 @@ def _restore_flags(parser: Parser) -> None:
 def _check_restore(options: argparse.Namespace) -> None:
     if options.lost:
         others = {
-            "--backup-key": options.backup_key,
             "--rights": options.rights,
             "--first": options.first,
             "--without-locks": options.without_locks,
@@ -199,6 +205,7 @@ def _times_flags(parser: Parser) -> None:
     add = parser.add_argument
     add("target", metavar="copy", type=_address, help="the target of the mirror, or a bucket in it")
     add("--every", action="store_true", help="list every round, not one an hour for a day and then one a day")
+    add("--backup-key", metavar="FILE", help="opens an encrypted backup")
     add("--from", dest="source_login", metavar="FILE", help="a file with a login for the cluster that has the copy")
     parser.set_defaults(replication=None, checksum=False, target_login=None, parallel=None)
     service_flags(parser)

@@ -26,6 +26,13 @@ TEST_TIMEOUT = 90.0
 TEST_POLL_INTERVAL = 0.5
 
 READABLE = "The service can read every file. To prevent that, add the mirror with --encrypt."
+ENCRYPTED = (
+    "The files are encrypted, but their names and sizes stay visible. Without the backup key nothing can be restored."
+)
+OLDER_KEY = (
+    "This key was made for a backup without encryption. A restore with it would accept such a backup in the place of "
+    "this one, and `age` cannot read its file. A new key has neither weakness."
+)
 KEEPS_PAST = {
     True: "The target works, and keeps history.",
     False: "The target works, but keeps no history: a file that is overwritten here is lost there too. "
@@ -120,7 +127,9 @@ def _buckets(names: Iterable[str]) -> tuple[str, ...]:
 
 def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -> TargetTest:
     messages = [KEEPS_PAST[verdict.keeps_past], verdict.warning]
-    if not target.is_folder and not target.is_encrypted:
+    if target.is_encrypted:
+        messages.append(ENCRYPTED)
+    elif not target.is_folder:
         messages.append(READABLE)
     return TargetTest(verdict.keeps_past, machine, verdict.owner.partition(" ")[2], tuple(filter(None, messages)))
 
@@ -151,6 +160,7 @@ class MirrorTargets(MirrorRecords):
         *,
         folder: str | None = None,
         key: str = "",
+        encrypt: bool = False,
         leave_out: Iterable[str] = (),
         take_over: bool = False,
         user: str = "",
@@ -161,21 +171,25 @@ class MirrorTargets(MirrorRecords):
 
         :param folder: the bucket to copy.  By default the mirror copies all buckets, and the users.
         :param key: the backup key of an earlier mirror.  By default a new one is made.
+        :param encrypt: encrypt the files, their metadata and the settings.  Names and sizes stay visible.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         :param take_over: use the target although it holds the copy of another mirror.
         :raises FileExists: a mirror has this name, or the target holds the copy of another one.
         """
-        from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey  # here, so that other commands start sooner
+        from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
 
         for text in (name, "-" if folder is None else folder, user or "-"):
             check_name(text)
         stored, secrets = stored_form(target)
         left_out = _buckets(leave_out)
-        if folder is not None and (left_out or key):
-            raise BadRequest("only a mirror of all buckets has a backup key, or leaves buckets out")
+        if folder is not None and (left_out or key or encrypt):
+            raise BadRequest("only a mirror of all buckets has a backup key, is encrypted, or leaves buckets out")
         backup_key = None
         if folder is None:
-            backup_key = BackupKey.parse(key) if key else BackupKey(self._context.runtime.entropy(KEY_LENGTH))
+            backup_key = chosen_key(key, encrypt, self._context.runtime.entropy)
+            if encrypt:
+                stored = evolve(stored, is_encrypted=True)
+                secrets = evolve(secrets, encryption=backup_key.mirror_key.encode())
         if any(each.name == name for each in await self.list()):
             raise FileExists(f"there is a mirror named {name} already", "choose another name, or change that one")
 
@@ -184,6 +198,8 @@ class MirrorTargets(MirrorRecords):
         new = m.NewMirror(top, user, milliseconds(alarm_after), backup_key.public_key if backup_key else b"")
         await self._change(m.ConfigureMirror, name, new, stored, secrets, test.machine, left_out, ())
         messages = *test.messages, _who_copies(name, test.machine)
+        if encrypt and backup_key and not backup_key.is_for_encryption:
+            messages += (OLDER_KEY,)
         return MirrorSetUp(test, messages, backup_key.line() if backup_key else "")
 
     async def target(self, name: str) -> Target | None:

@@ -92,10 +92,10 @@ class MirrorRecords:
         :param key: the backup key of an earlier mirror.  By default a new one is made.
         :param user: who may run it besides admins.  This user needs the rights to read and list all names.
         """
-        from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey  # here, so that other commands start sooner
+        from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
 
         check_name(user or "-")
-        chosen = BackupKey.parse(key) if key else BackupKey(self._context.runtime.entropy(KEY_LENGTH))
+        chosen = chosen_key(key, False, self._context.runtime.entropy)
         await self._change(m.AddMirror, name, m.ALL_BUCKETS, user, milliseconds(alarm_after), chosen.public_key)
         return chosen.line()
 

@@ -299,6 +299,10 @@ def _reading_setup(
     return Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)
 
 
+def _parsed(key: str) -> BackupKey | None:
+    return BackupKey.parse(key) if key else None
+
+
 async def restore_mirror(
     context: Context,
     copy: str,
@@ -321,7 +325,7 @@ async def restore_mirror(
         if rights is not None and not callable(rights):
             raise UsageError("rights is a function that approves them", "`lambda names: True` approves all")
         setup = _reading_setup(context, copy, login, transfer, recorder)
-        parsed = BackupKey.parse(key) if key else None
+        parsed = _parsed(key)
         folders = [under(each) for each in ([first] if isinstance(first, str) else first)]
         return await restore_all(setup, copy, parsed, force, at, approve if rights else None, old_keys, folders, ready)
 
@@ -333,10 +337,12 @@ async def restore_folder(
     login: Login | str | None,
     transfer: TransferOptions,
     recorder: Recorder,
+    key: str,
     **options: Any,
 ) -> RestoreResult:
     with _as_dfs_errors():
-        done = await restore(_reading_setup(context, copy, login, transfer, recorder), copy, folder, **options)
+        setup = _reading_setup(context, copy, login, transfer, recorder)
+        done = await restore(setup, copy, folder, key=_parsed(key), **options)
     return RestoreResult(done.time_ms, 0, 0, recorder.failures, done.missing)
 
 
@@ -346,14 +352,18 @@ async def restore_lost_files(
     login: Login | str | None,
     transfer: TransferOptions,
     recorder: Recorder,
+    key: str,
     **options: Any,
 ) -> LostResult:
     with _as_dfs_errors():
-        return await restore_lost(_reading_setup(context, copy, login, transfer, recorder), copy, **options)
+        setup = _reading_setup(context, copy, login, transfer, recorder)
+        return await restore_lost(setup, copy, key=_parsed(key), **options)
 
 
 async def mirror_times(
-    context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, every: bool
+    context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, every: bool, key: str
 ) -> list[CopyTime]:
     with _as_dfs_errors():
-        return await copy_times(_reading_setup(context, copy, login, transfer, MirrorRecorder()), copy, every)
+        return await copy_times(
+            _reading_setup(context, copy, login, transfer, MirrorRecorder()), copy, every, _parsed(key)
+        )

@@ -43,7 +43,8 @@ class Entry:
     alone there.
 
     A file of the cluster has ``info``, and an object has an ``etag``, and ``headers`` if they were asked for.
-    One of the past has a ``version``.  An object that a mirror keeps under an ``alias`` has that whole key.
+    One of the past has a ``version``.  An object that a mirror keeps under an ``alias`` has that whole key.  An
+    encrypted one has the ``size`` of its file, and ``stored_size`` is its own.
     """
 
     size: int = 0
@@ -56,6 +57,7 @@ class Entry:
     headers: Mapping[str, str] | None = None
     version: str = ""
     alias: str = ""
+    stored_size: int | None = None
 
 
 Level = dict[str, Entry]

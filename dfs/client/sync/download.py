@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
 from xxhash import xxh3_128
@@ -26,6 +26,31 @@ from dfs.client.sync.objects import IN_PARTS, recorded_md5
 
 MAX_RESUMES = 3
 """How often in a row a download is continued at once without getting any further."""
+
+
+class Reader(Protocol):
+    """Gives the bytes and the headers of an object: a Download, or the Decryption of one.  Download tells the rules."""
+
+    size: int
+    done: int
+    headers: dict[str, str]
+    tags: list[tuple[str, str]]
+    etag: str
+    identity: str
+
+    @property
+    def is_verified(self) -> bool: ...
+
+    @property
+    def lacks_parts(self) -> bool: ...
+
+    def ask_for_part(self) -> None: ...
+
+    def read(self, length: int) -> bytes: ...
+
+    def skip(self, content: bytes) -> None: ...
+
+    def close(self) -> None: ...
 
 
 class Download:
@@ -160,6 +185,14 @@ class Download:
         self._digest_next(content)
         if self.done == self.size:
             self._finish()
+
+    def seek(self, offset: int) -> None:
+        """Have the next read begin at this offset.  Only for a download whose bytes are verified by the caller."""
+        assert not self.is_verified
+        if offset != self.done - sum(map(len, self._unread)):
+            self._break()
+            self._unread = []
+            self.done = offset
 
     def _digest_next(self, content: bytes) -> None:
         self.fast_hash.update(content)

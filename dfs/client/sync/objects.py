@@ -216,6 +216,12 @@ def to_headers(info: FileInfo, md5: str = IN_PARTS, form: Form = FORMS[0]) -> di
     return _usual_headers(info, time, form.shows_tags) | {EXTRA: urlencode(stamp | record)}
 
 
+def short_record(text: str) -> str:
+    """Cut the value of EXTRA down to what tells whether the object is the copy of a file."""
+    record = {key: value for key, value in parse_qsl(text) if key in ("stamp", "etag", "checksum", OWN + LOCK)}
+    return urlencode(record)
+
+
 def _identity_fields(identity: Identity) -> dict[str, str]:
     fields = {"etag": identity.etag, "uploaded": str(identity.uploaded_ms)}
     if identity.checksum:

@@ -33,6 +33,7 @@ class Note:
     :ivar name: of the file in that cluster.
     :ivar path: of the object, below the bucket's prefix.
     :ivar fingerprint: a hash of all that decides the object's parts and headers.
+    :ivar seed: the random bytes from which the keys of an encrypted object follow, in hexadecimal.
     """
 
     source: str
@@ -40,6 +41,7 @@ class Note:
     path: str
     fingerprint: str
     upload_id: str = ""
+    seed: str = ""
 
     @property
     def own_path(self) -> str:
@@ -70,7 +72,7 @@ class OpenUploads:
         """Fetch a note.  None if there is none, or if the object is not a note as dfs writes it."""
         try:
             content, _ = await self.bucket.read(own_path)
-            found = json.loads(content)
+            found = {"seed": ""} | json.loads(content)
             note = Note(**{each.name: str(found[each.name]) for each in fields(Note)})
         except (FileNotFound, ValueError, TypeError, KeyError):
             return None

@@ -7,7 +7,7 @@ lacks.  open_uploads.py says how it is found again.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import TypeVar
@@ -31,10 +31,12 @@ from dfs.client.sync.bucket import (
     md5_of,
     required,
 )
+from dfs.client.sync.encryption import SEALED, Encrypted, Encryption
 from dfs.client.sync.long_files import Paused
 from dfs.client.sync.open_uploads import Note, OpenUploads, Part
 from dfs.client.sync.route import MAX_SMALL_FILE, FlatRoute
 from dfs.protocol.messages import FileInfo
+from dfs.protocol.security.mirror_keys import SEED_LENGTH
 from dfs.runtime.concurrency import gather
 
 T = TypeVar("T")
@@ -58,28 +60,56 @@ def part_size(size: int) -> int:
 
 
 @frozen
+class _Body:
+    """The bytes of a file's object: those of the file, unless they are ``encrypted``."""
+
+    file: RemoteFile
+    encrypted: Encrypted | None
+
+    @property
+    def size(self) -> int:
+        return self.encrypted.size if self.encrypted else self.file.size
+
+
+@frozen
 class Sender:
     """Sends files of a route's cluster to a bucket, within the route's limits."""
 
     route: FlatRoute
     bucket: Bucket
+    encryption: Encryption | None = None
 
     async def send(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
         """Store a file as the object ``path``.  Raises DFSError."""
         if is_note(path):
             raise Refused("dfs keeps this name for its notes on open uploads", "rename it")
         if file.size <= PART_SIZE:
-            await self._send_whole(path, file)
+            await self._send_whole(path, await self._body(file, self._new_seed()))
             advance(file.size)
         else:
             await self._send_parts(path, file, advance)
 
-    async def _in_any_form(self, info: FileInfo, md5: str, request: Callable[..., Awaitable[T]]) -> T:
+    def _new_seed(self) -> str:
+        return self.route.runtime.entropy(SEED_LENGTH).hex() if self.encryption else ""
+
+    def _place(self, encryption: Encryption, info: FileInfo) -> str:
+        return encryption.place_of(self.bucket.prefix + info.name.removeprefix(self.route.prefix))
+
+    async def _body(self, file: RemoteFile, seed: str) -> _Body:
+        if self.encryption is None:
+            return _Body(file, None)
+        place = self._place(self.encryption, file.info)
+        random = seed.encode(errors="replace")  # that of a note may be anything
+        return _Body(file, await self.route.runtime.threads.run(self.encryption.encrypt, place, file.info, random))
+
+    async def _in_any_form(self, body: _Body, md5: str, request: Callable[..., Awaitable[T]]) -> T:
         """Make a request with the ``Headers`` of a file, in the first form that the service takes.  Raises Refused."""
+        if body.encrypted:
+            return await request(Headers=body.encrypted.headers)
         service = self.bucket.service
         refusals: list[tuple[dict[str, str], DFSError]] = []
         for form in objects.FORMS:
-            headers = objects.to_headers(info, md5, form)
+            headers = objects.to_headers(body.file.info, md5, form)
             is_tried = any(headers == each for each, _ in refusals)
             if is_tried or (service.refuses_tags and objects.TAGGING in headers):
                 continue
@@ -102,18 +132,25 @@ class Sender:
         raise Refused(reason.message, reason.hint) from reason
 
     @asynccontextmanager
-    async def _held(self, file: RemoteFile, offset: int, length: int) -> AsyncIterator[bytes]:
-        """Read a range of a file, and count it against MAX_HELD_BYTES while the context lasts."""
+    async def _held(self, body: _Body, offset: int, length: int) -> AsyncIterator[bytes]:
+        """Read a range of an object's bytes, and count it against MAX_HELD_BYTES while the context lasts."""
         await self.route.budget.memory(MAX_HELD_BYTES).acquire(length)
         try:
-            yield await self.route.read(file, offset, length)
+            yield await self._read(body, offset, length)
         finally:
             self.route.budget.memory(MAX_HELD_BYTES).release(length)
 
-    async def _send_whole(self, path: str, file: RemoteFile) -> None:
-        async with self._held(file, 0, file.size) as body:
-            md5 = md5_of(body) if len(body) <= MAX_SMALL_FILE else await self.route.runtime.threads.run(md5_of, body)
-            await self._in_any_form(file.info, md5.hex(), partial(self.bucket.send, "put_object", path, body, md5))
+    async def _read(self, body: _Body, offset: int, length: int) -> bytes:
+        if body.encrypted is None:
+            return await self.route.read(body.file, offset, length)
+        plain = await self.route.read(body.file, *body.encrypted.source_of(offset, length))
+        content: bytes = await self.route.runtime.threads.run(body.encrypted.make, offset, length, plain)
+        return content
+
+    async def _send_whole(self, path: str, body: _Body) -> None:
+        async with self._held(body, 0, body.size) as data:
+            md5 = md5_of(data) if len(data) <= MAX_SMALL_FILE else await self.route.runtime.threads.run(md5_of, data)
+            await self._in_any_form(body, md5.hex(), partial(self.bucket.send, "put_object", path, data, md5))
 
     # ---- in parts
 
@@ -125,15 +162,16 @@ class Sender:
         return f"{(await self.route.client.status()).cluster_id.hex()}:{self.route.prefix}"
 
     async def _send_parts(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
-        wanted = Note(await self._source(), file.info.name, path, _fingerprint(file.info))
+        wanted = Note(await self._source(), file.info.name, path, self._fingerprint(file.info), seed=self._new_seed())
         resumed = await self._resume(wanted)
-        note, parts = resumed or (await self._create(wanted, file.info), {})
+        body = await self._body(file, resumed[0].seed if resumed else wanted.seed)
+        note, parts = resumed or (await self._create(wanted, body), {})
         is_noted = resumed is not None
 
         try:
             is_noted = is_noted or await self._save(note)
-            await self._send_missing(note, file, parts, is_noted, advance)
-            await self._complete(note, file.info, parts)
+            await self._send_missing(note, body, parts, is_noted, advance)
+            await self._complete(note, body, parts)
         except Exception as error:
             if not is_noted or not _may_resume(error):
                 with suppress(DFSError):  # the first error is the one to report, and clean_up tries again
@@ -160,9 +198,9 @@ class Sender:
             await self._uploads.abort(note)
         return None
 
-    async def _create(self, wanted: Note, info: FileInfo) -> Note:
+    async def _create(self, wanted: Note, body: _Body) -> Note:
         create = partial(self.bucket.service.call, "create_multipart_upload", **self.bucket.at(wanted.path))
-        created = await self._in_any_form(info, objects.IN_PARTS, create)
+        created = await self._in_any_form(body, objects.IN_PARTS, create)
         return evolve(wanted, upload_id=required(created, "UploadId"))
 
     async def _save(self, note: Note) -> bool:
@@ -178,23 +216,23 @@ class Sender:
         return True
 
     async def _send_missing(
-        self, note: Note, file: RemoteFile, parts: dict[int, Part], may_pause: bool, advance: Callable[[int], None]
+        self, note: Note, body: _Body, parts: dict[int, Part], may_pause: bool, advance: Callable[[int], None]
     ) -> None:
         """Send the parts that ``parts`` lacks, and add them to it.
 
         After an error, those in flight are still waited for.  The next attempt need not send them, and none arrives
         after an abort.
         """
-        length = part_size(file.size)
-        offsets = enumerate(range(0, file.size, length), 1)
+        length = part_size(body.size)
+        offsets = enumerate(range(0, body.size, length), 1)
         errors: list[Exception] = []
 
         async def send(number: int, offset: int, size: int) -> Part:
             if may_pause and self.route.long_files.is_paused:
                 raise Paused
-            async with self._held(file, offset, size) as body:
+            async with self._held(body, offset, size) as data:
                 etag = await self.bucket.send(
-                    "upload_part", note.path, body, UploadId=note.upload_id, PartNumber=number
+                    "upload_part", note.path, data, UploadId=note.upload_id, PartNumber=number
                 )
             return Part(size, etag)
 
@@ -202,28 +240,28 @@ class Sender:
             for number, offset in offsets:
                 if errors:
                     return
-                size = min(length, file.size - offset)
+                size = min(length, body.size - offset)
                 try:
                     if number not in parts or parts[number].size != size:
                         parts[number] = await send(number, offset, size)
                 except (DFSError, Paused) as error:
                     errors.append(error)
                 else:
-                    advance(size)
+                    advance(max(0, min(size, body.file.size - offset)))  # progress counts the file's bytes
 
         await gather(self.route.runtime.reactor, (work() for _ in range(PARTS_AT_ONCE)))
         if errors:
             raise errors[0]
 
-    async def _complete(self, note: Note, info: FileInfo, parts: dict[int, Part]) -> None:
-        count = -(-info.size // part_size(info.size))
+    async def _complete(self, note: Note, body: _Body, parts: dict[int, Part]) -> None:
+        count = -(-body.size // part_size(body.size))
         listed = [{"PartNumber": number, "ETag": parts[number].etag} for number in range(1, count + 1)]
         try:
             await self.bucket.change(
                 "complete_multipart_upload", note.path, UploadId=note.upload_id, MultipartUpload={"Parts": listed}
             )
         except FileNotFound:  # an earlier attempt may have completed it, and lost its answer
-            if not objects.is_copy_of_file((await self.bucket.head(note.path)).headers or {}, info):
+            if not _is_stored(body, (await self.bucket.head(note.path)).headers or {}):
                 raise
 
     async def _abandon(self, note: Note) -> None:
@@ -249,7 +287,7 @@ class Sender:
         if note.source == await self._source():
             try:
                 async with await self.route.client.open(note.name) as file:
-                    if _fingerprint(file.info) != note.fingerprint:
+                    if self._fingerprint(file.info) != note.fingerprint:
                         return True
             except FileNotFound:
                 return True
@@ -264,11 +302,19 @@ class Sender:
         last_part = max([written, *(part.time for part in parts.values())])
         return 0 < last_part < self.bucket.service.now_ms / 1000 - MAX_IDLE
 
+    def _fingerprint(self, info: FileInfo) -> str:
+        """A hash of all that decides the parts and the headers of a file's object, apart from its seed."""
+        decisive: object = info.digest, info.size, part_size(info.size), sorted(objects.to_headers(info).items())
+        if self.encryption:
+            decisive = self.encryption.fingerprint(self._place(self.encryption, info), info), part_size(info.size)
+        return hashlib.sha256(ascii(decisive).encode()).hexdigest()
 
-def _fingerprint(info: FileInfo) -> str:
-    """A hash of all that decides the parts and the headers of a file's object."""
-    decisive = info.digest, info.size, part_size(info.size), sorted(objects.to_headers(info).items())
-    return hashlib.sha256(ascii(decisive).encode()).hexdigest()
+
+def _is_stored(body: _Body, headers: Mapping[str, str]) -> bool:
+    """Whether the object with these headers is the one that was sent."""
+    if body.encrypted:
+        return headers.get(SEALED) == body.encrypted.headers[SEALED]
+    return objects.is_copy_of_file(headers, body.file.info)
 
 
 def _may_resume(error: Exception) -> bool:

@@ -18,7 +18,7 @@ from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import MIRROR_ALARM_LEVEL
+from dfs.protocol.levels import MIRROR_ALARM_LEVEL, STORED_TARGET_LEVEL
 from dfs.protocol.messages.mirrors import split_target
 from dfs.protocol.rights.evaluation import Principal
 
@@ -80,10 +80,15 @@ class MirrorRequests:
     async def change(self, request: m.RemoveMirror | m.ConfirmDeletes) -> m.Mirror:
         return await self._propose(request)
 
-    async def move(self, request: m.MoveMirror, user: Principal) -> m.Mirror:
+    async def move(self, peer: PeerInfo, request: m.MoveMirror, user: Principal) -> m.Mirror:
         mirror = await self._database.read(schema.MIRRORS.get, request.name)
         if mirror is not None:
             check_runner(mirror, user)
+        if peer.level < STORED_TARGET_LEVEL:  # it would copy the files as they are
+            record = await self._database.read(schema.MIRROR_TARGETS.get, request.name)
+            if record is not None and record.details.is_encrypted:
+                message = f"the mirror {request.name} is encrypted, and this version of dfs cannot run it"
+                raise PermissionDenied(message, "upgrade dfs on this machine")
         leader = self._leading()
         if request.step in (m.MirrorStep.BEGIN, m.MirrorStep.RENEW) and leader.is_forked:
             message = f"the mirror {request.name} waits, because the cluster's history has forked"

@@ -131,6 +131,10 @@ class MirrorDetails:
     disk: RemovableState = RemovableState.UNKNOWN
     test: BackupTest | None = None
 
+    @property
+    def is_encrypted(self) -> bool:
+        return self.target is not None and self.target.is_encrypted
+
 
 @record
 class NewMirror:

@@ -11,6 +11,8 @@
     keys            the key file; the MACs of tickets, of grants and of orders to remove a replica
     sealing         a key file that is encrypted with a disk key
     backup_keys     the key that encrypts the users in a backup
+    mirror_keys     the key that follows from it, for the files of an encrypted backup
+    age             the format of those files
     authority       the cluster's certificate authority
     labels          binds a file's name to the grant to write it
 """

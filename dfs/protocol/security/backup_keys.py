@@ -1,8 +1,10 @@
-"""The backup key, under which a whole mirror keeps the users and their secrets at its target.
+"""The backup key, under which a whole mirror keeps the users and their secrets at its target.  The key of an encrypted
+mirror's files follows from it (mirror_keys.py).
 
 It is a private key of X25519.  The cluster has only the public key, so neither the cluster's disks nor the mirror's
-process can open a backup.  The public key is never shown, and it goes into each derived key.  So whoever can only
-write to the target cannot make up users either.
+process can open the users.  dfs never shows the public key, and it goes into each derived key.  So whoever can only
+write to the target cannot make up users either.  An encrypted mirror does not rely on that, because `age-keygen -y`
+prints the public key: there the users lie within the encrypted state.
 
 ======  =====  ======================================================================
 offset  bytes  meaning
@@ -23,14 +25,11 @@ import base64
 import hashlib
 import hmac
 import re
-from typing import Annotated
+from collections.abc import Callable
+from typing import Annotated, Any
 
 from attrs import field, frozen
-from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.fields import AtMost
@@ -41,6 +40,8 @@ from dfs.protocol.messages.permits import MAX_NAMED_POLICIES, NamedPolicy
 from dfs.protocol.messages.saved_users import SavedKey
 from dfs.protocol.messages.sign_on import MAX_PROVIDERS, Registration
 from dfs.protocol.messages.users import MAX_GROUPS, MAX_KEYS, MAX_USERS, Group, User, UserTerms
+from dfs.protocol.security import age
+from dfs.protocol.security.mirror_keys import MirrorKey
 
 
 @record
@@ -74,16 +75,26 @@ _HEAD_END = _ID_END + KEY_LENGTH
 _NONCE = bytes(12)
 _TYPED = re.compile("(?<=backup[1l]:)[a-z0-8]{56}")
 _LOOKALIKES = str.maketrans("018", "olb")  # base 32 has none of these digits
+_TYPED_IDENTITY = re.compile("(?<=agesecretkey[1li])[a-z0-9]{58}")
+_IDENTITY_LOOKALIKES = str.maketrans("o1ib", "0ll8")  # Bech32 has none of the first
+_TAG_LENGTH = 16
 
 
 @frozen
 class BackupKey:
-    """The private key that decrypts the users in a backup.  The owner keeps it outside the cluster."""
+    """The private key that decrypts a backup.  The owner keeps it outside the cluster.
+
+    :ivar is_for_encryption: it is written as an identity of `age`, and accepts only an encrypted backup.  Nothing at a
+        target could say that, because whoever writes there could take it away.
+    """
 
     secret: bytes = field(repr=False)
+    is_for_encryption: bool = False
 
     def line(self) -> str:
         """The key as one line.  It ends in a checksum, which finds a line that was mistyped."""
+        if self.is_for_encryption:
+            return age.identity_of(self.secret)
         checksum = hashlib.sha256(self.secret).digest()[:3]
         return "backup1:" + base64.b32encode(self.secret + checksum).decode().lower()
 
@@ -95,21 +106,31 @@ class BackupKey:
         for the letters that look like them.  Its checksum makes it safe to accept all that.
         """
         keys = set()
-        for typed in _TYPED.findall(re.sub(r"[\s-]", "", line).lower()):
+        text = re.sub(r"[\s-]", "", line).lower()
+        for typed in _TYPED.findall(text):
             letters = typed.translate(_LOOKALIKES)
             key = cls(base64.b32decode(letters.upper())[:KEY_LENGTH])
             if key.line().endswith(letters):
                 keys.add(key)
+        for typed in _TYPED_IDENTITY.findall(text):
+            if secret := age.secret_in(typed.translate(_IDENTITY_LOOKALIKES)):
+                keys.discard(cls(secret))
+                keys.add(cls(secret, is_for_encryption=True))
 
         if len(keys) > 1:
             raise BadRequest("this holds several backup keys", "give only the key of this backup")
         if keys:
             return keys.pop()
-        raise BadRequest("this holds no backup key, or a mistyped one", "give the whole line that begins with backup1:")
+        hint = "give the whole line that begins with backup1: or AGE-SECRET-KEY-1"
+        raise BadRequest("this holds no backup key, or a mistyped one", hint)
 
     @property
     def public_key(self) -> bytes:
         return X25519PrivateKey.from_private_bytes(self.secret).public_key().public_bytes_raw()
+
+    @property
+    def mirror_key(self) -> MirrorKey:
+        return MirrorKey(age.hkdf(self.secret, b"", b"dfs mirror key 1"), self.public_key)
 
     def open(self, sealed: bytes) -> SavedUsers:
         """Decrypt the users.  Raises PermissionDenied for a wrong key, and BadRequest for other bytes."""
@@ -124,12 +145,21 @@ class BackupKey:
         try:
             drawn = X25519PublicKey.from_public_bytes(head[_ID_END:])
             shared = X25519PrivateKey.from_private_bytes(self.secret).exchange(drawn)
-            return SAVED_USERS.decode(_cipher(shared, head, self.public_key).decrypt(_NONCE, sealed[_HEAD_END:], head))
+            cipher = _cipher(shared, head, self.public_key)
+            return SAVED_USERS.decode(cipher.decrypt_and_verify(sealed[_HEAD_END:-_TAG_LENGTH], sealed[-_TAG_LENGTH:]))
         except UnknownVersion:
             raise newer from None
-        except (InvalidTag, Malformed, ValueError):
+        except (Malformed, ValueError):
             hint = "take an earlier copy with --at, or leave the key out to restore only the files"
             raise BadRequest("the users in this backup are damaged, or someone has changed them", hint) from None
+
+
+def chosen_key(line: str, encrypt: bool, entropy: Callable[[int], bytes]) -> BackupKey:
+    """The key for a new mirror: the one in ``line``, or without that a new one.  Raises BadRequest."""
+    key = BackupKey.parse(line) if line else BackupKey(entropy(KEY_LENGTH), encrypt)
+    if key.is_for_encryption and not encrypt:  # a restore with it would refuse this backup
+        raise BadRequest("this backup key is for an encrypted backup", "add --encrypt, or have a new key made")
+    return key
 
 
 def seal(plain: bytes, public_key: bytes, entropy: bytes) -> bytes:
@@ -140,7 +170,7 @@ def seal(plain: bytes, public_key: bytes, entropy: bytes) -> bytes:
     drawn = X25519PrivateKey.from_private_bytes(entropy)
     head = _VERSION + _key_id(public_key) + drawn.public_key().public_bytes_raw()
     shared = drawn.exchange(X25519PublicKey.from_public_bytes(public_key))
-    return head + _cipher(shared, head, public_key).encrypt(_NONCE, plain, head)
+    return b"".join([head, *_cipher(shared, head, public_key).encrypt_and_digest(plain)])
 
 
 def digest_of(plain: bytes, public_key: bytes) -> bytes:
@@ -152,5 +182,10 @@ def _key_id(public_key: bytes) -> bytes:
     return hmac.digest(public_key, b"dfs backup key id 1", "sha256")[: _ID_END - 1]
 
 
-def _cipher(shared: bytes, head: bytes, public_key: bytes) -> AESGCM:
-    return AESGCM(HKDF(SHA256(), 32, None, b"dfs backup 1" + head + public_key).derive(shared))
+def _cipher(shared: bytes, head: bytes, public_key: bytes) -> Any:
+    """AES-GCM for one use, which has been given the head as its associated data."""
+    from Crypto.Cipher import AES  # here, so that commands which encrypt nothing start without it
+
+    cipher = AES.new(age.hkdf(shared, b"", b"dfs backup 1" + head + public_key), AES.MODE_GCM, nonce=_NONCE)
+    cipher.update(head)
+    return cipher

@@ -30,7 +30,7 @@ from dfs.client.results import Mismatch
 from dfs.client.s3_metadata import properties_of, tags_of, with_tags
 from dfs.client.sync import objects
 from dfs.client.sync.bucket import Replaced
-from dfs.client.sync.download import Download
+from dfs.client.sync.download import Download, Reader
 from dfs.client.sync.importing.free_space import Reclaimable, cost_of
 from dfs.client.sync.importing.listing import SourceVersion, TagsAndLock
 from dfs.client.sync.importing.options import FORCE_HINT, ImportObserver
@@ -414,7 +414,8 @@ class VersionImport:
         provenance = Provenance(version.time_ms, age_ms, self._planner.import_id, version.fingerprint, is_null)
         downloads: list[Download] = []
 
-        def arrival(download: Download) -> Arrival:
+        def arrival(download: Reader) -> Arrival:
+            assert isinstance(download, Download)
             _check_listed(download, version)
             downloads.append(download)
             properties = objects.to_properties(download.headers, download.tags, version.entry, is_verbatim=True)

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 from attrs import frozen
 
+from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest, FileNotFound, Forbidden, HistoryGone, PermissionDenied
 from dfs.client.folders import under
 from dfs.client.sync.compare import Entry, Listing
 from dfs.client.sync.mirror import past
+from dfs.client.sync.mirror.keys import load_with
 from dfs.client.sync.mirror.locations import BucketLocation, Location, open_location
 from dfs.client.sync.mirror.options import Setup, check_location
 from dfs.client.sync.mirror.state import State
 from dfs.client.sync.options import S3, SCHEME
 from dfs.protocol.messages import ALL_BUCKETS
+from dfs.protocol.security.backup_keys import BackupKey
+from dfs.runtime.errors import UsageError
 
 
 @frozen
@@ -31,6 +36,10 @@ class Copy:
     location: Location
     state: State
     path: str = ""
+
+
+Load = Callable[[Location], Awaitable[Copy]]
+"""Gives the copy that begins exactly at a location."""
 
 
 @frozen
@@ -61,16 +70,26 @@ def placement(path: str, prefix: str) -> Placement:
 
 
 @asynccontextmanager
-async def open_copy(setup: Setup, address: str, at: str | None) -> AsyncIterator[Copy]:
+async def open_copy(
+    setup: Setup, address: str, at: str | None, key: BackupKey | None = None, client: BaseClient | None = None
+) -> AsyncIterator[Copy]:
     """Connect to the copy that an address names or lies in.  Raises DFSError, CommandFailed, UsageError.
 
     :param at: take the copy as it was at this time, or in this snapshot.
+    :param key: opens an encrypted copy.  Without it, the cluster of ``client`` is asked for the mirror's key.
     """
+
+    async def load(present: Location) -> Copy:
+        copy = (await load_with(present, key, client, partial(_load, at=at)))[1]
+        if key and not (isinstance(copy.present, BucketLocation) and copy.present.encryption):
+            raise UsageError(f"{present.title} is not encrypted", "leave the backup key out; only --all needs it there")
+        return copy
+
     check_location(address)
     scheme = S3 if address.startswith(S3) else SCHEME
     bucket, _, path = address.removeprefix(scheme).partition("/")
     async with open_location(setup, scheme + bucket) as top:
-        yield await _find(top, path, at)
+        yield await _find(top, path, at, load)
 
 
 async def _load(present: Location, at: str | None) -> Copy:
@@ -83,23 +102,23 @@ async def _load(present: Location, at: str | None) -> Copy:
     return Copy(present, present, state)
 
 
-async def _find(top: Location, path: str, at: str | None) -> Copy:
+async def _find(top: Location, path: str, at: str | None, load: Load) -> Copy:
     try:
-        return await _load(top.below(under(path)), at)
+        return await load(top.below(under(path)))
     except (FileNotFound, HistoryGone, BadRequest):  # the last: a file's name may be too long to have a state below it
         with suppress(PermissionDenied, Forbidden):  # the keys reach no further up
-            if copy := await _enclosing(top, path, at):
+            if copy := await _enclosing(top, path, load):
                 return await _narrowed(copy, at)
         raise
 
 
-async def _enclosing(top: Location, path: str, at: str | None) -> Copy | None:
+async def _enclosing(top: Location, path: str, load: Load) -> Copy | None:
     """The nearest copy of one bucket that begins above this path."""
     root = path
     while root:
         root = root[: root[:-1].rfind("/") + 1]
         with suppress(FileNotFound, HistoryGone):
-            copy = await _load(top.below(root), at)
+            copy = await load(top.below(root))
             if copy.state.folder == ALL_BUCKETS:
                 return None
             return Copy(copy.present, copy.location, copy.state, path.removeprefix(root))

@@ -21,7 +21,7 @@ from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.pace import Pace
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.run import MAX_BACKOFF, MAX_REST, Runner, check_owner, cut_text
-from dfs.client.sync.mirror.state import OWN_FILES, State, StateDamaged
+from dfs.client.sync.mirror.state import OWN_FILES, State, StateDamaged, StateEncrypted
 from dfs.client.sync.mirror.views import SourceView
 from dfs.protocol.messages import ALL_BUCKETS, HistorySettings, Mirror, MirrorBucket, MirrorStep
 from dfs.runtime.errors import CommandFailed, UsageError
@@ -124,9 +124,12 @@ class BucketRunner(Runner):
             return
         try:
             state = await FolderLocation(self._setup, source, self._folder, self._folder).load()
+            is_backup = state is not None and state.folder == ALL_BUCKETS
         except (ChunkUnreadable, StateDamaged):  # it is only a file of that name
             return
-        if state is not None and state.folder == ALL_BUCKETS:
+        except StateEncrypted as encrypted:
+            is_backup = encrypted.is_top
+        if is_backup:
             self.is_gone = not await _has_files(location)
             command = f"dfs mirror exempt {shell_word(self._folder)}"
             raise CommandFailed(f"it holds the backup of another cluster, which is not copied; run `{command}`")

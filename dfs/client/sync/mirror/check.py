@@ -15,6 +15,7 @@ from dfs.client.results import CheckResult, Mismatch
 from dfs.client.sync.compare import BATCH_NAMES, Change, Step, stored_listing
 from dfs.client.sync.mirror.catalog import path_of, title_of
 from dfs.client.sync.mirror.descent import check_descent
+from dfs.client.sync.mirror.keys import with_key_of
 from dfs.client.sync.mirror.locations import Location, comparison, open_location
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.run import check_apart, check_owner
@@ -96,7 +97,7 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
             raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
         if repair and mirror.doubted == RESTORED:
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
-        async with open_location(setup, target) as location:
+        async with open_location(await with_key_of(setup, client, name), target) as location:
             cluster, _ = await check_apart(client, mirror, location, setup.observer)
             if (state := await location.load()) is None:
                 raise FileNotFound(f"no mirror has written to {location.title}", "check the target")

@@ -15,16 +15,18 @@ from dfs.client.errors import BadName, DFSError, FileExists, FileNotFound, Unava
 from dfs.client.folders import under
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.compare import Entry, FlatComparison, Listing, stored_listing
+from dfs.client.sync.encryption import Encryption
 from dfs.client.sync.exclude import Excludes
 from dfs.client.sync.identity import UploadTimes
 from dfs.client.sync.mirror.descent import lineage_of
 from dfs.client.sync.mirror.lost import Read
-from dfs.client.sync.mirror.options import Setup, check_location, prefix_of
-from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State, decode
+from dfs.client.sync.mirror.options import Setup, check_can_encrypt, check_location, prefix_of
+from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State, decode, decrypt, encrypt
 from dfs.client.sync.options import S3, SCHEME
 from dfs.client.sync.route import FlatRoute
 from dfs.client.sync.sides import open_service
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.security.mirror_keys import SEED_LENGTH, MirrorKey
 from dfs.protocol.values import Properties
 from dfs.raft.survivor import epoch_of
 
@@ -169,6 +171,7 @@ class BucketLocation:
 
     :ivar inside: the end of the bucket's prefix that lies within the copy.  Aliases lie at the top of the copy.
     :ivar known: what a round has learned of the bucket.  Without it, each call asks anew.
+    :ivar encryption: that of the copy.  The calls then give plaintext and its sizes, and verify all that they read.
     """
 
     setup: Setup
@@ -176,9 +179,17 @@ class BucketLocation:
     title: str
     inside: str = ""
     known: Known | None = field(default=None, eq=False)
+    encryption: Encryption | None = None
+
+    def encrypted(self, key: MirrorKey, is_top: bool = True) -> BucketLocation:
+        """The same location as the top of an encrypted copy, or else as the folder of one bucket in it."""
+        prefix = self.bucket.prefix
+        top = prefix if is_top else prefix[: prefix[:-1].rfind("/") + 1]
+        return evolve(self, encryption=Encryption(key, top))
 
     def below(self, path: str) -> BucketLocation:
-        return BucketLocation(self.setup, evolve(self.bucket, prefix=self.bucket.prefix + path), self.title + path)
+        bucket = evolve(self.bucket, prefix=self.bucket.prefix + path)
+        return evolve(self, bucket=bucket, title=self.title + path, inside="", known=None)
 
     def within(self, path: str) -> BucketLocation:
         return evolve(self.below(path), inside=self.inside + path)
@@ -189,11 +200,18 @@ class BucketLocation:
         return Layout(evolve(self.bucket, prefix=self.bucket.prefix.removesuffix(self.inside)), self.known or Known())
 
     def listing(self) -> Listing:
-        return self._layout().listing(self.inside)
+        listing = self._layout().listing(self.inside)
+        return ((path, await self._plain(path, entry)) async for path, entry in listing) if self.encryption else listing
+
+    async def _plain(self, path: str, entry: Entry) -> Entry:
+        from dfs.client.sync.decryption import plain_entry
+
+        return await plain_entry(self.bucket, self.encryption, path, entry) if self.encryption else entry
 
     async def lookup(self, path: str) -> Entry | None:
         try:
-            return await self._layout().lookup(self.inside + path)
+            entry = await self._layout().lookup(self.inside + path)
+            return entry and await self._plain(path, entry)
         except Unavailable:
             raise
         except DFSError:
@@ -203,7 +221,8 @@ class BucketLocation:
     async def reading(self, client: BaseClient, path: str, listed: Entry) -> AsyncIterator[Read]:
         from dfs.client.sync.s3 import FromBucket
 
-        route = FromBucket(client, self.setup.transfer, self.setup.runtime, "", self.bucket)
+        use = self.setup
+        route = FromBucket(client, use.transfer, use.runtime, "", self.bucket, encryption=self.encryption)
         async with route.download(path, listed) as download:
             yield partial(self.bucket.service.request, download.read)
 
@@ -216,6 +235,9 @@ class BucketLocation:
             return None
         can_be_promoted = GATEWAY_ID.fullmatch((found.headers or {}).get("x-amz-id-2", ""))
         saved_ms = found.modified_ns // 10**6 + 999  # the header has whole seconds
+        if self.encryption:
+            place = self.encryption.place_of(self.bucket.prefix + STATE)
+            content = await self.setup.runtime.threads.run(decrypt, content, self.encryption.key, place, self.title)
         return decode(content, self.title, f'"{found.etag}"' if can_be_promoted else "", saved_ms)
 
     async def save(self, state: State) -> State:
@@ -224,8 +246,18 @@ class BucketLocation:
         conditional writes.
         """
         headers = {"Content-Type": JSON} | ({"If-Match": state.version} if state.version else {})
-        etag = await self.bucket.send("put_object", STATE, state.encode(), Headers=headers)
+        etag = await self.bucket.send("put_object", STATE, await self._encode(state), Headers=headers)
         return evolve(state, version=state.version and etag)
+
+    async def _encode(self, state: State) -> bytes:
+        if self.encryption is None:
+            return state.encode()
+        runtime = self.setup.runtime
+        place = self.encryption.place_of(self.bucket.prefix + STATE)
+        data: bytes = await runtime.threads.run(
+            encrypt, state, self.encryption.key, place, runtime.entropy(SEED_LENGTH)
+        )
+        return data
 
     async def fenced(self, state: State) -> BucketLocation:
         """The same location for one round.  S3 cannot make the change of one object depend on another, so a bucket has
@@ -264,6 +296,7 @@ class BucketLocation:
             limit=use.limit,
             budget=budget,
             layout=self._layout(),
+            encryption=self.encryption,
         )
 
     def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
@@ -271,7 +304,16 @@ class BucketLocation:
 
         use = self.setup
         budget = use.route_budget()
-        return FromMirror(client, use.transfer, use.runtime, prefix, self.bucket, budget=budget, warn=use.observer.warn)
+        return FromMirror(
+            client,
+            use.transfer,
+            use.runtime,
+            prefix,
+            self.bucket,
+            budget=budget,
+            warn=use.observer.warn,
+            encryption=self.encryption,
+        )
 
 
 Location = FolderLocation | BucketLocation
@@ -281,6 +323,13 @@ Location = FolderLocation | BucketLocation
 async def open_location(setup: Setup, text: str) -> AsyncIterator[Location]:
     """Connect to the bucket or the folder that ``text`` names.  Raises CommandFailed, UsageError, Unavailable."""
     check_location(text)
+    check_can_encrypt(text, setup.key is not None)
+    async with _connected(setup, text) as location:
+        yield location.encrypted(setup.key) if setup.key and isinstance(location, BucketLocation) else location
+
+
+@asynccontextmanager
+async def _connected(setup: Setup, text: str) -> AsyncIterator[Location]:
     if text.startswith(S3):
         async with open_service(setup.transfer, setup.runtime, setup.observer.warn) as service:
             from dfs.client.sync.bucket import Bucket

@@ -16,6 +16,7 @@ from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import BUCKET, S3, SCHEME, ServiceKeys, TransferOptions
 from dfs.client.sync.route import Budget, RateLimit
 from dfs.protocol.messages import MirrorTarget, TargetSecrets
+from dfs.protocol.security.mirror_keys import MirrorKey
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 
@@ -36,6 +37,7 @@ class Setup:
     :ivar budget: is set where several buckets are copied at once.
     :ivar copy_login_file: the path of the login for ``copy_cluster``, if it came from a file.
     :ivar stored, secrets: the mirror's stored target, if that is the one in use.
+    :ivar key: that of an encrypted mirror.  A location that is opened with it accepts nothing else.
     """
 
     runtime: Runtime
@@ -48,12 +50,14 @@ class Setup:
     copy_login_file: str = ""
     stored: MirrorTarget | None = None
     secrets: TargetSecrets = field(default=TargetSecrets(), repr=False)
+    key: MirrorKey | None = None
 
     def with_stored(self, target: MirrorTarget, secrets: TargetSecrets) -> Setup:
         """The setup with which the ``address`` of a stored target is opened."""
         keys = None if target.is_folder else ServiceKeys(target.access_key, secrets.secret_key.decode(), target.region)
         transfer = evolve(self.transfer, endpoint_url=target.endpoint_url or None, profile=None, keys=keys)
-        return evolve(self, transfer=transfer, stored=target, secrets=secrets)
+        key = MirrorKey.decode(secrets.encryption) if target.is_encrypted else None
+        return evolve(self, transfer=transfer, stored=target, secrets=secrets, key=key)
 
     async def for_target(self, name: str, target: str) -> tuple[Setup, str]:
         """The setup and the address for a command on the mirror ``name``.  The ``target`` "" stands for the stored one,
@@ -123,6 +127,13 @@ def check_location(text: str) -> None:
         prefix_of(text)
     elif not text.startswith(S3) or not BUCKET.fullmatch(text.removeprefix(S3)):
         raise UsageError(f"{text!r} is neither {S3}BUCKET/PREFIX nor {SCHEME}FOLDER", "")
+
+
+def check_can_encrypt(target: str, is_encrypted: bool) -> None:
+    """Raises UsageError if an encrypted mirror is to write to a folder of another cluster."""
+    if is_encrypted and target.startswith(SCHEME):
+        hint = f"name it as {S3}BUCKET, through the gateway of that cluster"
+        raise UsageError(f"an encrypted mirror cannot have a target of the form {SCHEME}FOLDER", hint)
 
 
 def check_logins(location: str, transfer: TransferOptions, for_copy: bool, for_folder: bool, flags: str) -> None:

@@ -54,7 +54,7 @@ async def _probe_bucket(setup: Setup, target: MirrorTarget) -> TargetVerdict:
         state = await location.load()
 
         written = setup.runtime.entropy(16).hex().encode()
-        await bucket.send("put_object", PROBE, written)
+        await bucket.send("put_object", PROBE, written, Headers={})
         read, _ = await bucket.read(PROBE)
         await bucket.change("delete_object", PROBE)
         if read != written:

@@ -15,6 +15,7 @@ from dfs.client.results import Mismatch, PruneResult
 from dfs.client.sync.compare import Change
 from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
 from dfs.client.sync.mirror.descent import check_descent
+from dfs.client.sync.mirror.keys import with_key_of
 from dfs.client.sync.mirror.leftovers import Leftovers, find_leftovers
 from dfs.client.sync.mirror.locations import Location, open_location, stored_entry
 from dfs.client.sync.mirror.options import Setup
@@ -39,7 +40,7 @@ async def prune(
     :param bucket: only in this one.
     :param force: also where that is most of a copy.
     """
-    async with setup.folder_cluster() as client, open_location(setup, target) as top:
+    async with setup.folder_cluster() as client, open_location(await with_key_of(setup, client, name), target) as top:
         mirror = (await client.mirrors.find(name)).mirror
         await client.mirrors.move(mirror, 0, MirrorStep.REPORT)  # may this user run it?
         state = await _own_state(setup, client, mirror, top)

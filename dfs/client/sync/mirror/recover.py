@@ -30,6 +30,7 @@ from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
 from dfs.client.sync.objects import is_repaired
 from dfs.protocol.messages import ALL_BUCKETS, Moment
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.security.backup_keys import BackupKey
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, UsageError
 
@@ -241,7 +242,13 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
 
 
 async def restore(
-    setup: Setup, copy: str, folder: str, force: bool = False, at: str | None = None, without_locks: bool = False
+    setup: Setup,
+    copy: str,
+    folder: str,
+    force: bool = False,
+    at: str | None = None,
+    without_locks: bool = False,
+    key: BackupKey | None = None,
 ) -> Recovered:
     """Fetch a copy, or one file or folder of it, into ``dfs:FOLDER``.  It can be repeated, and deletes nothing.  What
     fails for single names is only told to the observer.  Raises DFSError, CommandFailed, UsageError.
@@ -249,10 +256,11 @@ async def restore(
     :param force: replace files that differ from the copy.
     :param at: take the copy as it was at this time, or in this snapshot.
     :param without_locks: go on although the mirrored folder had object lock, and this one does not lock new files.
+    :param key: opens an encrypted copy.
     """
     prefix = prefix_of(folder)
     observer = setup.observer
-    async with setup.folder_cluster() as client, open_copy(setup, copy, at) as found:
+    async with setup.folder_cluster() as client, open_copy(setup, copy, at, key, client) as found:
         place = placement(found.path, prefix)
         state = await _state_of(found.location, _limited_to(found.state, found.path))
         site = await found.present.site()

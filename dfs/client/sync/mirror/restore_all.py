@@ -37,6 +37,7 @@ from dfs.client.results import RestoreResult
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror import exact_settings, past
 from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
+from dfs.client.sync.mirror.keys import load_with
 from dfs.client.sync.mirror.locations import Location, open_location
 from dfs.client.sync.mirror.marker import restore_marker
 from dfs.client.sync.mirror.options import Setup
@@ -99,8 +100,12 @@ async def restore_all(
     if old_keys and (at is None or key is None or rights is None):
         raise UsageError("--old-keys works only with --at, --backup-key and --rights", "")
     setup = setup.with_shared_budget()
-    async with setup.folder_cluster() as client, open_location(setup, copy) as top:
-        state = await top.load() if at is None else (await past.as_of(top, at))[1]
+
+    async def load(top: Location) -> State | None:
+        return await top.load() if at is None else (await past.as_of(top, at))[1]
+
+    async with setup.folder_cluster() as client, open_location(setup, copy) as opened:
+        top, state = await load_with(opened, key, client, load)
         if state is None:
             raise FileNotFound(f"no mirror has written to {top.title}", "give the target of `dfs mirror run`")
         if state.folder != m.ALL_BUCKETS:

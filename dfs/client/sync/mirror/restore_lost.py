@@ -27,6 +27,7 @@ from dfs.client.sync.mirror.options import Setup, prefix_of
 from dfs.client.sync.mirror.views import BucketView, ReplacingView, with_lock_property
 from dfs.client.sync.route import READ_LENGTH
 from dfs.protocol.messages import ALL_BUCKETS, FileInfo
+from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.values import CopiesChosenBy, Lock, Provenance
 from dfs.runtime.concurrency import batches, for_each, gather
 from dfs.runtime.errors import UsageError
@@ -40,7 +41,12 @@ TRY_EARLIER = "`dfs mirror times` lists earlier copies, which --at takes"
 
 
 async def restore_lost(
-    setup: Setup, copy: str, folder: str | None = None, force: bool = False, at: str | None = None
+    setup: Setup,
+    copy: str,
+    folder: str | None = None,
+    force: bool = False,
+    at: str | None = None,
+    key: BackupKey | None = None,
 ) -> LostResult:
     """Restore exactly the files that cannot be read, from the copy of one bucket or of all.  Each file is reported to
     the observer.  Raises DFSError, CommandFailed, UsageError.
@@ -48,6 +54,7 @@ async def restore_lost(
     :param folder: ``dfs:FOLDER`` in which the copy's files lie, if that is not where they were mirrored from.
     :param force: where the copy has another version, take that.
     :param at: take the copy as it was at this time, or in this snapshot.
+    :param key: opens an encrypted copy.
     """
     setup = setup.with_shared_budget()
     restored = failed = 0
@@ -58,7 +65,7 @@ async def restore_lost(
         failed += end.error is not None
         setup.observer.ended(end)
 
-    async with setup.folder_cluster() as own, open_copy(setup, copy, at) as found:
+    async with setup.folder_cluster() as own, open_copy(setup, copy, at, key, own) as found:
         client = BucketView.of(own)
         meter = Meter(setup.runtime.reactor.seconds, None, setup.observer.progress)
         if found.state.folder != ALL_BUCKETS:
@@ -168,13 +175,13 @@ class Repair:
         await route.transfer(change(), self._ended, lambda _: None)
 
     async def _replace(self, info: FileInfo, path: str, listed: Entry) -> None:
-        if listed.size != info.size:
-            raise OtherBytes(f"it has {listed.size} bytes, not {info.size}")
         now_ms = round(self._setup.runtime.wall_time() * 1000)
         may_set_time = (await self._client.users.whoami()).user.admin
         provenance = Provenance(max(1, info.created_ms), max(0, now_ms - info.aged_from_ms))
 
-        async with self._reading(path, listed) as read:
+        async with self._reading(path, listed) as read:  # this comes first, because it tells if an object was cut
+            if listed.size != info.size:
+                raise OtherBytes(f"it has {listed.size} bytes, not {info.size}")
             pieces = verified(self._client, info, read, partial(self._is_copy_of, info, path, listed))
             await self._client.upload(
                 b"".join([piece async for piece in pieces]) if info.size <= READ_LENGTH else pieces,

@@ -17,6 +17,7 @@ from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.giving_way import GivingWay
+from dfs.client.sync.mirror.keys import with_key_of
 from dfs.client.sync.mirror.locations import FolderLocation, Location, open_location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.pace import Pace, period_of
@@ -87,6 +88,7 @@ class Runner:
         self._backoff = self._round_at = self._retry_at = self._retry_after = 0.0
         self._unkept_at = inf  # when a snapshot of the last changes will be due at the latest
         self._gave_way_at = -inf
+        self._encrypts_since: int | None = None  # the ``added`` of the mirror whose key is in use, or 0 for none
         self._saved_settings: dict[str, Any] | None = None
 
     async def run(self) -> RoundResult:
@@ -105,11 +107,14 @@ class Runner:
             await pause(self._reactor, self._backoff)
 
     async def _with_source(self, client: BaseClient) -> RoundResult:
+        self._encrypts_since = None
         mirror = (await self._find(client))[0]
         await client.mirrors.move(mirror, self._number, MirrorStep.REPORT)  # may this user run it?
         self._target = self._target or self._setup.reported(under(self._options.target))
         try:
-            async with open_location(self._setup, self._options.target) as location:
+            setup = await with_key_of(self._setup, client, mirror.name)
+            self._encrypts_since = mirror.added if setup.key else 0
+            async with open_location(setup, self._options.target) as location:
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
                 return await self._rounds(client, location)
         except (DFSError, CommandFailed) as error:
@@ -179,6 +184,10 @@ class Runner:
             raise CommandFailed(error.message, error.hint, error.exit_code) from None
         if self._has_begun and found.mirror.runner not in (0, self._number):
             raise CommandFailed(f"another process has taken over the mirror {found.mirror.name}", "run only one")
+        if self._encrypts_since not in (None, found.mirror.added if found.details.is_encrypted else 0):
+            raise Unavailable(
+                f"the mirror {found.mirror.name} was added anew, and its encryption may differ", "run it again"
+            )
         return found.mirror, found.lag_ms is not None
 
     async def _load(self, mirror: Mirror, location: Location) -> State | None:

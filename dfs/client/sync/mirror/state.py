@@ -1,17 +1,22 @@
 """The state file in a mirror's target: which mirror owns the copy, and how far it has got.  The mirror's process keeps
 no other state.
+
+The state of an encrypted mirror is a file of age, inside a JSON document of a format that older versions refuse.
 """
 
 from __future__ import annotations
 
 import json
+from base64 import b64decode, b64encode
 from typing import Any
 
 from attrs import Factory, asdict, fields, frozen
 
 from dfs.client.sync.mirror.marker import properties_in
 from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
-from dfs.protocol.messages.mirrors import MIRROR_STATE
+from dfs.protocol.messages.mirrors import ALL_BUCKETS, MIRROR_STATE
+from dfs.protocol.security.age import Inauthentic
+from dfs.protocol.security.mirror_keys import MirrorKey
 from dfs.runtime.errors import CommandFailed
 
 STATE = MIRROR_STATE
@@ -22,6 +27,7 @@ FENCE = ".dfs-mirror.fence"
 
 OWN_FILES = (STATE, FENCE)
 FORMAT = 1
+ENCRYPTED_FORMAT = 2
 DELETE = -1  # in place of a size in ``owed``
 
 _ADDED = {
@@ -30,9 +36,38 @@ _ADDED = {
 }  # fmt: skip
 """The fields that older versions did not write."""
 
+_DAMAGED_HINT = "`dfs mirror restore --at` takes an earlier copy; to go on with the mirror, delete the file"
+
 
 class StateDamaged(CommandFailed):
     """The state file cannot be parsed, as happens after ransomware has written to the copy."""
+
+
+class StateEncrypted(CommandFailed):
+    """The state is encrypted, and the reader has no key.  Nothing that it says of itself is verified yet.
+
+    :ivar is_top: it is that of a whole copy, and not of one bucket in it.
+    """
+
+    def __init__(self, where: str, key_id: str, is_top: bool) -> None:
+        hint = "restore it with `dfs mirror restore --backup-key FILE`; only a mirror with its key can write there"
+        super().__init__(f"{where} holds an encrypted backup", hint, 7)
+        self.key_id = key_id
+        self.is_top = is_top
+
+
+class OtherKey(CommandFailed):
+    """The reader has a key, and the state is not encrypted, or under another one."""
+
+
+def not_encrypted(where: str) -> OtherKey:
+    hint = "if it was, somebody has replaced it, and --at takes an earlier copy; an encrypted mirror needs a new target"
+    return OtherKey(f"the backup in {where} is not encrypted, but this key is for an encrypted one", hint, 6)
+
+
+def wrong_key(where: str) -> OtherKey:
+    hint = "give the key that `dfs mirror add` saved for it; a mirror with another key needs a new target"
+    return OtherKey(f"the backup in {where} is encrypted with another backup key", hint, 7)
 
 
 @frozen
@@ -115,8 +150,9 @@ def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> Sta
     """Parse a mirror's state file.  Raises CommandFailed."""
     try:
         found = _ADDED | json.loads(data) | {"version": version, "saved_ms": saved_ms}
-        if found["format"] > FORMAT:
-            raise CommandFailed(f"{where}{STATE} was written by a newer dfs", "upgrade dfs on this machine")
+        _check_known(found, where)
+        if found["format"] == ENCRYPTED_FORMAT:
+            raise StateEncrypted(where, str(found["key"]), bool(found["is_top"]))
         state = State(**{each.name: found[each.name] for each in fields(State)})
         blank = State("", "", "", 0, 0)
         if any(type(value) is not type(getattr(blank, name)) for name, value in asdict(state).items()):
@@ -128,6 +164,31 @@ def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> Sta
         if state.marker:
             properties_in(state.marker)
     except (ValueError, TypeError, KeyError) as error:
-        hint = "`dfs mirror restore --at` takes an earlier copy; to go on with the mirror, delete the file"
-        raise StateDamaged(f"{where}{STATE} is damaged", hint, 6) from error
+        raise StateDamaged(f"{where}{STATE} is damaged", _DAMAGED_HINT, 6) from error
     return state
+
+
+def _check_known(document: dict[str, Any], where: str) -> None:
+    if document["format"] > ENCRYPTED_FORMAT:
+        raise CommandFailed(f"{where}{STATE} was written by a newer dfs", "upgrade dfs on this machine")
+
+
+def encrypt(state: State, key: MirrorKey, place: str, seed: bytes) -> bytes:
+    """The state file of an encrypted mirror, for this place of its copy."""
+    sealed = b64encode(key.encrypt_state(place, state.encode(), seed)).decode()
+    document = {"format": ENCRYPTED_FORMAT, "key": key.id, "is_top": state.folder == ALL_BUCKETS, "age": sealed}
+    return json.dumps(document, indent=1).encode()
+
+
+def decrypt(data: bytes, key: MirrorKey, place: str, where: str) -> bytes:
+    """Decrypt the state file at this place of a copy into what ``decode`` takes.  Raises CommandFailed."""
+    try:
+        found = json.loads(data)
+        _check_known(found, where)
+        if found["format"] != ENCRYPTED_FORMAT:
+            raise not_encrypted(where)
+        if found["key"] != key.id:
+            raise wrong_key(where)
+        return key.decrypt_state(place, b64decode(found["age"], validate=True))
+    except (ValueError, TypeError, KeyError, Inauthentic) as error:
+        raise StateDamaged(f"{where}{STATE} is damaged, or somebody has changed it", _DAMAGED_HINT, 6) from error

@@ -17,10 +17,11 @@ from dfs.client.sync.mirror.address import open_copy
 from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.past import HOUR_MS, of_a_round
-from dfs.client.sync.mirror.state import STATE, State, StateDamaged
+from dfs.client.sync.mirror.state import STATE, OtherKey, State, StateDamaged, StateEncrypted
 from dfs.client.times import show_time
 from dfs.protocol.messages import Moment
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.security.backup_keys import BackupKey
 
 DAY_MS = 24 * HOUR_MS
 NEWEST = 10
@@ -46,16 +47,17 @@ class Thinning:
         self._taken += 1
 
 
-async def copy_times(setup: Setup, copy: str, every: bool = False) -> list[CopyTime]:
+async def copy_times(setup: Setup, copy: str, every: bool = False, key: BackupKey | None = None) -> list[CopyTime]:
     """The states of a copy that its target keeps, oldest first.  Raises DFSError, CommandFailed, UsageError.
 
     :param every: do not thin the list out.
+    :param key: opens an encrypted copy.
     """
     async with AsyncExitStack() as stack:
         try:
-            found = await stack.enter_async_context(open_copy(setup, copy, None))
+            found = await stack.enter_async_context(open_copy(setup, copy, None, key))
         except (FileNotFound, StateDamaged):  # as after an attack, when the past is needed most
-            found = await stack.enter_async_context(open_copy(setup, copy, "now"))
+            found = await stack.enter_async_context(open_copy(setup, copy, "now", key))
         location = found.present
         thinning = Thinning(every)
         if isinstance(location, BucketLocation):
@@ -73,7 +75,10 @@ async def _of_bucket(location: BucketLocation, thinning: Thinning) -> AsyncItera
     async for saved in location.bucket.versions(STATE):
         saved_ms = saved.modified_ns // 10**6
         if thinning.wants(saved_ms):
-            state = await of_a_round(location.load(saved.version))
+            try:
+                state = await of_a_round(location.load(saved.version))
+            except (OtherKey, StateEncrypted):  # another backup has lain here
+                continue
             if state and not state.ended_ms:
                 thinning.take(saved_ms)
                 yield _saved_at(saved_ms, state)

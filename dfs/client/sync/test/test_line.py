@@ -51,8 +51,8 @@ class LineCase(ServiceCase):
         super().serve(profile, **changes)
         del os.environ["AWS_MAX_ATTEMPTS"]
 
-    def session(self, profile):
-        session = super().session(profile)
+    def session(self, **arguments):
+        session = super().session(**arguments)
         session.register("before-send.s3", self.connect)
         return session
 

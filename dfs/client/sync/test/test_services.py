@@ -90,8 +90,8 @@ class ServiceCase(MirrorCase):
         self.patch(boto_service, "Session", self.session)
         self.patch(sender, "PART_SIZE", PART)
 
-    def session(self, profile):
-        session = Session(profile=profile)
+    def session(self, **arguments):
+        session = Session(**arguments)
         del LOADER.search_paths[2:]  # boto3 adds its own for each session
         session.register_component("data_loader", LOADER)
         return session

@@ -27,6 +27,8 @@ def configure(state: Transaction, command: commands.ConfigureMirror) -> m.Mirror
 
     details = evolve(former, left_out=_left_out(mirror, former.left_out, command))
     if command.target is not None:
+        if new is None and command.target.is_encrypted != former.is_encrypted:
+            raise BadRequest(f"the encryption of the mirror {name} cannot be turned on or off", "add another mirror")
         details = evolve(details, target=command.target, machine=command.machine, edition=state.stamp())
         if former.target is not None and _place_of(former.target) != _place_of(command.target):
             details = evolve(details, disk=m.RemovableState.UNKNOWN, test=None)

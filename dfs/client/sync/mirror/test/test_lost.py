@@ -117,7 +117,7 @@ class RestoreTests(MirrorCase):
 
     def test_flags_that_do_not_fit(self):
         """They are refused, not ignored."""
-        for more in ("--rights", "--without-locks", "--backup-key k", "dfs:a --all"):
+        for more in ("--rights", "--without-locks", "dfs:a --all"):
             self.assertRaises(UsageError, self.mirror, f"{self.LOST} {more}")
 
 

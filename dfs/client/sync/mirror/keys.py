@@ -1,0 +1,73 @@
+"""Finds the key with which a mirror's copy is written or read, if the copy is encrypted.
+
+A command that names a mirror goes by the cluster's record, never by the target.  A restore has only the target, which
+anybody may have changed.  So it goes by the backup key, where that is one for encrypted backups.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TypeVar
+
+from attrs import evolve
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import PermissionDenied
+from dfs.client.sync.mirror.locations import BucketLocation, Location
+from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.state import StateEncrypted, not_encrypted, wrong_key
+from dfs.protocol.security.backup_keys import BackupKey
+from dfs.protocol.security.mirror_keys import MirrorKey
+from dfs.runtime.errors import UsageError
+
+T = TypeVar("T")
+
+
+async def with_key_of(setup: Setup, client: BaseClient, name: str) -> Setup:
+    """The setup with which the mirror ``name`` opens any target: with its key if it is encrypted.  Raises DFSError."""
+    is_encrypted = (await client.mirrors.find(name)).details.is_encrypted
+    return evolve(setup, key=await _key_of(client, name) if is_encrypted else None)
+
+
+async def _key_of(client: BaseClient, name: str) -> MirrorKey:
+    return MirrorKey.decode((await client.mirrors.open_target(name)).secrets.encryption)
+
+
+async def load_with(
+    location: Location,
+    key: BackupKey | None,
+    client: BaseClient | None,
+    load: Callable[[Location], Awaitable[T]],
+) -> tuple[Location, T]:
+    """Load the state of a copy that may be encrypted.  Returns the location from which to read on, and what ``load``
+    gave for it.  Raises CommandFailed, UsageError, and what ``load`` raises.
+
+    :param client: without a ``key``, this cluster is asked whether one of its mirrors has the copy's key.
+    """
+    try:
+        found = await load(location)
+    except StateEncrypted as encrypted:
+        if not isinstance(location, BucketLocation):
+            hint = "name it as s3://BUCKET, through the gateway of that cluster"
+            raise UsageError(f"{location.title} is encrypted, and such a copy is read only through S3", hint) from None
+        mirror_key = key.mirror_key if key else client and await _key_in_cluster(client, encrypted.key_id)
+        if not mirror_key:
+            raise
+        if mirror_key.id != encrypted.key_id:
+            raise wrong_key(location.title) from None
+        location = location.encrypted(mirror_key, encrypted.is_top)
+        return location, await load(location)
+
+    if found is not None and key is not None and key.is_for_encryption:
+        raise not_encrypted(location.title)
+    return location, found
+
+
+async def _key_in_cluster(client: BaseClient, key_id: str) -> MirrorKey | None:
+    """The key with this id, if a mirror of the cluster has it and the user may fetch it."""
+    with suppress(PermissionDenied):
+        for mirror in await client.mirrors.list():
+            if mirror.is_encrypted and (key := await _key_of(client, mirror.name)).id == key_id:
+                return key
+    return None
