@@ -13,7 +13,7 @@ from dfs.cli.commands.disk_stats import disks_document, stats_lines
 from dfs.cli.commands.exposure import exposure, exposure_lines
 from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
-from dfs.cli.output import count, print_json, printable, table
+from dfs.cli.output import count, print_json, printable, show_time, table
 from dfs.client import logins, outage_file
 from dfs.client.admin.mirrors import unprotected_document
 from dfs.client.admin.monitor import gather_facts
@@ -139,6 +139,10 @@ def mirror_line(mirror: dict[str, Any]) -> str:
         parts.append(f"{count(mirror['refused'], 'name')} refused")
     if mirror["held_deletes"]:
         parts.append(f"{count(mirror['held_deletes'], 'delete')} held back")
+    if mirror["test_problem"]:
+        parts.append(mirror["test_problem"])
+    elif mirror["tested_ms"]:
+        parts.append(f"tested on {show_time(mirror['tested_ms'])[:10]}")
     if mirror["keeps_past"] is False:
         parts.append("the target keeps no history")
     where = folder_title(mirror["folder"]) + (f" to {mirror['target']}" if mirror["target"] else "")

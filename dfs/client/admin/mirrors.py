@@ -9,6 +9,7 @@ from typing import Any
 from dfs.client.context import Context
 from dfs.client.folders import under
 from dfs.client.health.mirror_targets import title_and_flags
+from dfs.client.health.words import count
 from dfs.client.history import milliseconds
 from dfs.client.names import check_name
 from dfs.client.results import MirrorStatus
@@ -59,8 +60,15 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         left_out=details.left_out,
         disk=DISK_WORDS.get(details.disk),
         tested_ms=details.test.at_ms if details.test else None,
-        test_problem=details.test.problem if details.test else "",
+        test_problem=_finding(details.test),
     )
+
+
+def _finding(test: m.BackupTest | None) -> str:
+    if test is None or not test.wrong:
+        return ""
+    files = count(test.wrong, "missing or damaged file")
+    return f"a test has found {files} at the target, among them {test.example}"
 
 
 def unprotected_document(found: m.Unprotected) -> dict[str, Any]:

@@ -11,7 +11,7 @@ and never comes first.  A command is offered only where it would be accepted.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from posixpath import dirname
 
 from attrs import evolve
@@ -856,6 +856,21 @@ def _better_scheme(facts: Facts) -> list[Advice]:
     else:
         return []
     return [Advice(f"With {better} the files would {gain}.", commands=(("dfs", "redundancy", "/", better.word),))]
+
+
+def repair_copy(mirrors: Iterable[MirrorStatus]) -> Iterator[Advice]:
+    """The advice for each of these mirrors whose test has found damage at the target."""
+    for mirror in (each for each in mirrors if each.test_problem):
+        address = address_of(mirror.target)
+        flags = tuple("--to" if word == "--from" else word for word in mirror.target_flags)
+        text = "Read the whole copy, and mend it."
+        if mirror.is_stored:
+            address, flags = "", ()
+        elif address.startswith("dfs:") and "--to" not in flags:
+            text = "At the second site, read the whole copy, and mend it."
+            flags += ("--from", "FILE")
+        command = ("dfs", "mirror", "check", mirror.name, *filter(None, [address]), "--repair", *flags)
+        yield Advice(text, "The test reads only a sample, so more files may be damaged.", (command,))
 
 
 def restore_lost(mirrors: Iterable[MirrorStatus]) -> tuple[Advice, ...]:

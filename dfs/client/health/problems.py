@@ -456,6 +456,8 @@ class _Finder:
                 where = joined(where, NO_LOSS)
 
             todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
+            if kind is Kind.MIRROR:
+                todo = (*advice.repair_copy(each for each in self._facts.mirrors if each.name == subject), *todo)
             if kind is Kind.FORKED:  # a headline, and what each branch has
                 message, _, branches = message.partition(": ")
                 branches = branches.replace(subject, layout.folder_name(subject))

@@ -72,6 +72,8 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
         what = f"is more than {limit} behind" if mirror.position else f"has not finished its first round in {limit}"
         todo = "check that `dfs mirror run` is running, and see `dfs mirror list`"
         return f"the mirror {name} {what}; {todo}; {HOLDS_SPACE}"
+    if (test := found.details.test) and test.wrong:
+        return f"the weekly test of the mirror {name} has found missing or damaged files at its target"
     if mirror.report.refused:
         return f"the mirror {name} cannot copy or delete some files; `dfs mirror check` names them"
     return ""

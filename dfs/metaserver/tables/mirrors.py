@@ -12,6 +12,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER, FolderRecord, TargetRecord, WholeRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound
+from dfs.protocol.levels import STORED_TARGET_LEVEL
 from dfs.protocol.messages.mirror_targets import MAX_MIRROR_TEXT, MAX_MIRRORS
 from dfs.protocol.messages.mirrors import (
     ALL_BUCKETS,
@@ -25,6 +26,9 @@ MAX_SUMMED = 200
 """Buckets of a whole mirror from which its lag and its report are made, and that one confirmation covers."""
 
 MAX_NAMED = 3
+
+TEST_PERIOD_MS = 7 * 86_400_000
+FIRST_TEST_MS = 3_600_000  # after a mirror was added
 
 
 def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[MirrorLag]:
@@ -41,11 +45,22 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
         stamp, at_ms = change
         return max(0, wall_ms - at_ms, clock.age_ms(stamp, max(time_ms, head.time_ms)))
 
-    mirrors = [mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS)]
-    return [
-        MirrorLag(_summed(store, each) if each.is_whole else each, lag_ms(each), details_of(store, each.name))
-        for each in mirrors
-    ]
+    def is_test_due(mirror: Mirror, test: m.BackupTest | None) -> bool:
+        if head is None or not mirror.position or mirror.doubted == RESTORED:
+            return False
+        if schema.MEMBERS.get(store, schema.pin_of(STORED_TARGET_LEVEL)) is None:  # the outcome could not be stored
+            return False
+        now_ms = max(time_ms, head.time_ms)
+        if test is None:
+            return clock.age_ms(mirror.added, now_ms) >= FIRST_TEST_MS
+        return max(wall_ms - test.at_ms, clock.age_ms(test.stamp, now_ms)) >= TEST_PERIOD_MS
+
+    found = []
+    for name, mirror in schema.MIRRORS.page(store, MAX_MIRRORS):
+        details = details_of(store, name)
+        shown = _summed(store, mirror) if mirror.is_whole else mirror
+        found.append(MirrorLag(shown, lag_ms(mirror), details, is_test_due(mirror, details.test)))
+    return found
 
 
 def details_of(store: IKeyValueStore, name: str) -> m.MirrorDetails:

@@ -104,13 +104,20 @@ class RemovableState(enum.IntEnum):
 
 @record
 class BackupTest:
-    """The result of the last test of a mirror's copy: at the wall time ``at_ms``, ``files`` were read and compared.
-    ``problem`` is what was wrong, or "".
+    """The outcome of reading a mirror's copy: of ``files`` that were compared, ``wrong`` are missing or damaged at the
+    target, among them ``example``.
+
+    :ivar is_of_all: all files were read, and not a sample.
+    :ivar stamp, at_ms: when the cluster stored it.  In a request, ``stamp`` is that of the test which was stored when
+        this one began.
     """
 
-    at_ms: U64
-    files: U64
-    problem: MirrorText = ""
+    files: U64 = 0
+    wrong: U64 = 0
+    example: Name = ""
+    is_of_all: bool = False
+    stamp: U64 = 0
+    at_ms: U64 = 0
 
 
 @record

@@ -189,6 +189,7 @@ class MirrorLag:
     mirror: Mirror
     lag_ms: U64 | None
     details: Annotated[MirrorDetails, Since(LEVEL_9)] = MirrorDetails()
+    is_test_due: Annotated[bool, Since(LEVEL_9)] = False
 
 
 @record

@@ -9,6 +9,7 @@
     folder     the mirrored folder: its changes, and every state that it had
     events     what the folder's users do, and what the guard must hold back
     losses     the source loses a file: its copy must stay, and must mend it
+    damage     the target loses a file: the weekly test must find that
     backup     destroys the source or puts it back, and checks what the target gives back
     buckets    a mirror of all buckets, which come and go, and its restore
     hunt       draws the events of a seed

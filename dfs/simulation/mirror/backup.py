@@ -13,6 +13,7 @@ from dfs.client.sync.mirror.state import STATE, decode
 from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Moment, Schedule
 from dfs.protocol.messages.mirrors import RESTORED
+from dfs.simulation.mirror.damage import FRAGILE
 from dfs.simulation.mirror.events import CHANGES, MIRROR_TIMEOUT, Owner
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, TRANSFER
 from dfs.simulation.world.dice import Dice
@@ -108,5 +109,6 @@ class Backup:
     async def _compare(self, what: str, folder: str, stamp: int, is_complete: bool) -> None:
         source = self._owner.folder
         wrong = source.differing(await source.read(self._copies, folder), stamp)
-        self._sites.check(not wrong, f"{what} is not what the source had at its round: {wrong[:5]} differ")
+        others = [path for path in wrong if path != FRAGILE]
+        self._sites.check(not others, f"{what} is not what the source had at its round: {others[:5]} differ")
         self._sites.check(is_complete or wrong, f"{what} is whole, but is called incomplete")

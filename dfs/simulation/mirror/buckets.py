@@ -24,6 +24,7 @@ from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.logins import Login
 from dfs.runtime.timeout import wait_at_most
 from dfs.simulation.cluster.cluster import SimulatedCluster
+from dfs.simulation.mirror.damage import FRAGILE, damage_a_copy, is_tested_soon
 from dfs.simulation.mirror.events import MIRROR_TIMEOUT
 from dfs.simulation.mirror.folder import paths_of
 from dfs.simulation.mirror.losses import check_restore_of_lost, lose
@@ -78,6 +79,7 @@ class BucketHunt:
         await sites.check_no_alarm()
         unprotected = (await self._files.mirrors.unprotected()).buckets
         sites.check(not unprotected, f"after calm these have no backup: {unprotected}")
+        await self._damage_a_copy(Dice(self._world.random("damage")))
         await self._lose_a_file(Dice(self._world.random("loss")))
         await self._check_restore(dice, key)
 
@@ -187,6 +189,15 @@ class BucketHunt:
         sites.check(not done.left, f"prune has left {done.left} files")
         await self._catch_up()
 
+    async def _damage_a_copy(self, dice: Dice) -> None:
+        if is_tested_soon(len(self._contents)):
+            bucket = dice.pick((*BUCKETS, ""))
+            content = self._contents[bucket + FRAGILE] = dice.content(300)
+            await self._files.upload(content, bucket + FRAGILE, replication=1)
+            await self._catch_up()
+            await damage_a_copy(self.sites, COPY + path_of(bucket) + FRAGILE, content, dice)
+            await self._catch_up()
+
     async def _lose_a_file(self, dice: Dice) -> None:
         """Lose the bytes of a mirrored file, and bring them back into the working cluster."""
         if dice.chance(0.5):
@@ -224,10 +235,13 @@ class BucketHunt:
 
         runtime = sites.laptop.runtime
         setup = Setup(runtime, lambda: nullcontext(new), lambda: nullcontext(sites.copies), transfer=TRANSFER)
-        first = Deferred.fromCoroutine(restore_all(setup, SCHEME + COPY, key))
+        order = Dice(self._world.random("order of the restore"))
+        early = order.shuffled(settings)[: order.below(3)]
+        first = Deferred.fromCoroutine(restore_all(setup, SCHEME + COPY, key, first=early))
         await wait_at_most(sites.laptop.reactor, dice.between(0.0, 0.3), first)
         await sites.sleep(2.0)
-        result = await restore_all(setup, SCHEME + COPY, key)
+        result = await restore_all(setup, SCHEME + COPY, key, first=early)
+        sites.check(not await new.users.groups(), "the restore has left its group")
         sites.operations["restore of all"] += 1
         sites.check(result.is_complete, f"the restore is not complete: {result}")
 

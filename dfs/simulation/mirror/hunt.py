@@ -21,6 +21,7 @@ from dfs.simulation.mirror.ages import Ages
 from dfs.simulation.mirror.backup import Backup
 from dfs.simulation.mirror.buckets import BucketHunt
 from dfs.simulation.mirror.clocks import WrongClocks
+from dfs.simulation.mirror.damage import FRAGILE, damage_a_copy, is_tested_soon
 from dfs.simulation.mirror.events import EVENTS, Event, Owner
 from dfs.simulation.mirror.losses import lose_a_file
 from dfs.simulation.mirror.moments import Moments
@@ -73,11 +74,20 @@ class Hunt:
         await sites.check_no_alarm()
         copy = await owner.folder.read(sites.copies, COPY)
         sites.check(copy == owner.folder.tree, "after calm the target is not equal to the source")
+        if is_tested_soon(len(copy)):
+            await self._damage_a_copy(Dice(self._world.random("damage")))
         if (loss := Dice(self._world.random("loss"))).chance(0.5):
             await lose_a_file(owner, loss)
         await (backup.put_source_back if dice.chance(0.25) else backup.destroy_source)(dice)
         await backup.check_snapshots()
         await backup.check_promotion()
+
+    async def _damage_a_copy(self, dice: Dice) -> None:
+        content = dice.content(300)
+        await self._owner.folder.write({FRAGILE: content})
+        await self._owner.catch_up()
+        await damage_a_copy(self.sites, COPY + FRAGILE, content, dice)
+        await self._owner.catch_up()
 
     async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
         while not self._is_calm:

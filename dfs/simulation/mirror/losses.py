@@ -39,7 +39,7 @@ async def lose(cluster: SimulatedCluster, client: Client, name: str) -> None:
     raise AssertionError(f"the cluster does not notice that {name} is damaged")
 
 
-def _setup(sites: Sites) -> Setup:
+def setup_of(sites: Sites) -> Setup:
     return Setup(
         sites.laptop.runtime, lambda: nullcontext(sites.files), lambda: nullcontext(sites.copies), transfer=TRANSFER
     )
@@ -47,7 +47,7 @@ def _setup(sites: Sites) -> Setup:
 
 async def check_restore_of_lost(sites: Sites, name: str, content: bytes) -> None:
     """Restore the lost files, of which there is just this one, and check that it can be read again."""
-    result = await restore_lost(_setup(sites), SCHEME + COPY)
+    result = await restore_lost(setup_of(sites), SCHEME + COPY)
     sites.operations["restore of a lost file"] += 1
     sites.check((result.restored, result.failed) == (1, 0), f"one file was lost, but its restore gives {result}")
     try:
@@ -81,6 +81,6 @@ async def lose_a_file(owner: Owner, dice: Dice) -> None:
         await sites.sleep(dice.pick([0.0, 40.0]))
         sites.operations["held"] += 1
         sites.check(await sites.copies.read(COPY + PATH) == content, "the copy of a lost file was replaced")
-        await folder.bring_back(PATH, content, restore(_setup(sites), SCHEME + COPY + PATH, SCHEME + FOLDER, True))
+        await folder.bring_back(PATH, content, restore(setup_of(sites), SCHEME + COPY + PATH, SCHEME + FOLDER, True))
         sites.check(await sites.files.read(FOLDER + PATH) == content, "the lost file has come back with other bytes")
     await sites.until(is_current, MIRROR_TIMEOUT, "the mirror goes on by itself once a lost file is back")

@@ -191,6 +191,14 @@ GROUPS = (
             "metaserver.apply.cluster.nodes.RETIRED_PER_ENTRY": (1, 2),
         },
     ),
+    Group(
+        "the weekly test of a mirror",
+        {
+            "metaserver.tables.mirrors.TEST_PERIOD_MS": (15_000, 45_000),
+            "metaserver.tables.mirrors.FIRST_TEST_MS": (5_000,),
+        },
+        chance=0.5,
+    ),
     # Connections
     Group("connections that change their key", {"protocol.security.noise.REKEY_AFTER": (4, 32)}),
 )

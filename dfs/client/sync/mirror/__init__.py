@@ -15,6 +15,9 @@ pace       how often a round may take a new snapshot
 giving_way when a round stops between two parts of its long files, so that newer small ones pass
 past       the snapshots or versions of the copy, and the copy as of a time
 check      compares the folder and its copy, and repairs the copy
+spot_check the weekly test, which compares a sample
+sample     draws the files that a test reads
+changed    the names that have changed since the last round, which both leave out
 leftovers  the names of a copy that the source lacks, and whose deletion no round has seen
 prune      deletes those, once the owner has seen them
 times      lists the earlier states of the copy

@@ -9,11 +9,12 @@ from functools import partial
 from attrs import fields
 
 from dfs.client.base import BaseClient
-from dfs.client.errors import DFSError, FileNotFound, HistoryGone
+from dfs.client.errors import DFSError, FileNotFound, HistoryGone, PermissionDenied
 from dfs.client.many import Ended
 from dfs.client.results import CheckResult, Mismatch
 from dfs.client.sync.compare import BATCH_NAMES, Change, Step, stored_listing
 from dfs.client.sync.mirror.catalog import path_of, title_of
+from dfs.client.sync.mirror.changed import ChangedNames
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.keys import with_key_of
 from dfs.client.sync.mirror.locations import Location, comparison, open_location
@@ -22,8 +23,8 @@ from dfs.client.sync.mirror.run import check_apart, check_owner
 from dfs.client.sync.mirror.state import State
 from dfs.client.sync.mirror.views import SourceView
 from dfs.client.sync.observer import SyncObserver
-from dfs.protocol.messages import Mirror, MirrorStep
-from dfs.protocol.messages.mirrors import RESTORED, waiting
+from dfs.protocol.messages import BackupTest, Mirror, MirrorStep
+from dfs.protocol.messages.mirrors import RESTORED, split_target, waiting
 from dfs.runtime.errors import CommandFailed
 
 
@@ -31,11 +32,9 @@ class Check:
     """Compares the present folder with the target.  A name that has changed since the last round is only *pending*."""
 
     def __init__(self, client: BaseClient, mirror: Mirror, observer: SyncObserver) -> None:
-        self._client = client
         self._folder = mirror.folder
         self._observer = observer
-        self._after = mirror.position
-        self._changed = set[int]()
+        self._changed = ChangedNames(client, mirror)
         self.counts: Counter[str] = Counter()
 
     async def wrong(self, steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
@@ -58,23 +57,15 @@ class Check:
                 return
 
     async def _read_feed(self) -> None:
-        """
-        Read the change feed.  Call this after reading both sides, so that it covers every change that they showed.
-        """
-        while True:
-            try:
-                page = await self._client.history.changes(self._folder, self._after)
-            except HistoryGone:
-                hint = "let `dfs mirror run` catch up, then check again"
-                raise CommandFailed("the mirror is too far behind to be checked", hint) from None
-            self._changed.update(hash(each.name) for each in page.changes)
-            self._after = page.position
-            if not page.more:
-                return
+        try:
+            await self._changed.read_on()
+        except HistoryGone:
+            hint = "let `dfs mirror run` catch up, then check again"
+            raise CommandFailed("the mirror is too far behind to be checked", hint) from None
 
     def _classify(self, change: Change) -> str:
         name = self._folder + change.path
-        kind = "pending" if hash(name) in self._changed else change.kind
+        kind = "pending" if name in self._changed else change.kind
         self.counts[kind] += 1
         if kind != "pending":
             self._observer.differs(Mismatch(change.kind, name, change.entry.size))
@@ -98,7 +89,7 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
         if repair and mirror.doubted == RESTORED:
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
         async with open_location(await with_key_of(setup, client, name), target) as location:
-            cluster, _ = await check_apart(client, mirror, location, setup.observer)
+            cluster, title = await check_apart(client, mirror, location, setup.observer)
             if (state := await location.load()) is None:
                 raise FileNotFound(f"no mirror has written to {location.title}", "check the target")
             check_owner(state, cluster, mirror, location)
@@ -108,7 +99,20 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
                 counts = await _check_buckets(setup, client, cluster, name, location, repair)
             else:
                 counts = await _check_folder(setup, client, mirror, location, state, repair)
-    return CheckResult(**{each.name: counts[each.name] for each in fields(CheckResult)})
+        result = CheckResult(**{each.name: counts[each.name] for each in fields(CheckResult)})
+        if setup.transfer.checksum and split_target(title)[0] == split_target(mirror.report.target)[0]:
+            await _end_finding(client, mirror, result, setup.observer)
+    return result
+
+
+async def _end_finding(client: BaseClient, mirror: Mirror, result: CheckResult, observer: SyncObserver) -> None:
+    """End the alarm of the weekly test, if reading all files has left none that is missing or different."""
+    test = (await client.mirrors.find(mirror.name)).details.test
+    if test and test.wrong and result.missing + result.different <= result.repaired:
+        try:
+            await client.mirrors.note(mirror, test=BackupTest(result.same + result.repaired, is_of_all=True))
+        except PermissionDenied as error:
+            observer.warn(f"the alarm of the weekly test stays: {error.message}", error.hint)
 
 
 async def _check_folder(

@@ -23,6 +23,7 @@ from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.pace import Pace, period_of
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.settings import settings_of
+from dfs.client.sync.mirror.spot_check import spot_check
 from dfs.client.sync.mirror.state import State, source_of
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.route import RateLimit
@@ -89,6 +90,8 @@ class Runner:
         self._unkept_at = inf  # when a snapshot of the last changes will be due at the latest
         self._gave_way_at = -inf
         self._encrypts_since: int | None = None  # the ``added`` of the mirror whose key is in use, or 0 for none
+        self._is_test_due = False  # as the cluster last said
+        self._test_at = 0.0  # the earliest time for a test
         self._saved_settings: dict[str, Any] | None = None
 
     async def run(self) -> RoundResult:
@@ -150,10 +153,28 @@ class Runner:
                 if self._options.once:
                     if done.obstacle is not None:
                         raise done.obstacle
+                    await self._test_if_due(client, location)
                     return result
                 if self._renews:  # the next round does the same work again
                     await pause(self._reactor, min(2 * (self._reactor.seconds() - began), MAX_REST))
+            if self._is_test_due:
+                await self._test_if_due(client, location)
             await pause(self._reactor, self._options.poll_interval)
+
+    async def _test_if_due(self, client: BaseClient, location: Location) -> None:
+        """Run the weekly test if the cluster asks for it.  One that an outage has ended is tried again after a rest."""
+        began = self._reactor.seconds()
+        if began < self._test_at or not (found := await client.mirrors.find(self._options.name)).is_test_due:
+            return
+        try:
+            test = await spot_check(client, found, location)
+        finally:
+            now = self._reactor.seconds()
+            self._test_at = now + min(2 * (now - began), MAX_REST)
+        await client.mirrors.note(found.mirror, test=test)
+        if test.wrong:
+            message = f"the weekly test has found {test.wrong} of {test.files} files missing or damaged at the target"
+            self._observer.warn(f"{message}, such as {test.example}", "`dfs mirror check --repair` mends them")
 
     def _may_begin(self, mirror: Mirror) -> bool:
         """Whether the pace lets a round begin.  One that has failed is tried again with its snapshot at any time, and a
@@ -188,6 +209,7 @@ class Runner:
             raise Unavailable(
                 f"the mirror {found.mirror.name} was added anew, and its encryption may differ", "run it again"
             )
+        self._is_test_due = found.is_test_due
         return found.mirror, found.lag_ms is not None
 
     async def _load(self, mirror: Mirror, location: Location) -> State | None:

@@ -77,8 +77,11 @@ class MirrorRunner(Runner):
             result = await self._whole_round(client, whole, location)
             if self._options.once:
                 self._observer.round_ended(result)
+                await self._test_if_due(client, location)
                 return result
             while True:
+                if self._is_test_due:
+                    await self._test_if_due(client, location)
                 await pause(self._reactor, self._options.poll_interval)
                 whole, _ = await self._find(client)
                 page = await client.mirrors.buckets(whole.name)

@@ -64,9 +64,22 @@ def note(state: Transaction, command: m.NoteMirror) -> m.Done:
     record = state.get(MIRROR_TARGETS, mirror.name) or TargetRecord()
     details = record.details
     disk = details.disk if command.disk is None else command.disk
-    details = evolve(details, disk=disk, test=command.test or details.test)
+    test = details.test if command.test is None else _after_test(state, details.test, command.test)
+    details = evolve(details, disk=disk, test=test)
     state.put(MIRROR_TARGETS, mirror.name, evolve(record, details=details))
     return m.Done()
+
+
+def _after_test(state: Transaction, former: m.BackupTest | None, test: m.BackupTest) -> m.BackupTest:
+    """The outcome to store.  A sample that finds nothing does not end what an earlier one has found.  One that began
+    before the stored test is dropped, because a repair may have mended what it saw.
+    """
+    if former is not None and not test.is_of_all:
+        if test.stamp != former.stamp:
+            return former
+        if former.wrong and not test.wrong:
+            test = former
+    return evolve(test, stamp=state.stamp(), at_ms=state.wall_ms())
 
 
 def assign(state: Transaction, command: commands.AssignMirror) -> m.Done:

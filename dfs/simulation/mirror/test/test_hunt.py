@@ -1,8 +1,14 @@
 """Seeds of `dfs sim --focus mirror` that, between them, find each bug that is planted for it."""
 
+from itertools import count
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.simulation.runs.run import Run
+from dfs.simulation.thresholds.draw import draw_thresholds
+from dfs.simulation.thresholds.table import Needs
+
+TEST_PERIOD = "metaserver.tables.mirrors.TEST_PERIOD_MS"
 
 
 class HuntTests(SynchronousTestCase):
@@ -23,6 +29,13 @@ class HuntTests(SynchronousTestCase):
             self.assertEqual(result.violations, (), seed)
             checked.update(result.operations)
         self.assertLessEqual({"restore of all", "restore of a lost file", "bucket held"}, checked)
+
+    def test_damaged_copy(self):
+        """In a seed with a short week, the test finds a damaged copy, and nothing else."""
+        seeds = (seed for seed in count() if TEST_PERIOD in draw_thresholds(seed, Needs.NOTHING).values)
+        (result,) = Run(next(seeds), focus="mirror").results()
+        self.assertEqual(result.violations, ())
+        self.assertIn("repair of a copy", result.operations)
 
     def test_default_pace(self):
         """The promises also hold for the mirror of one bucket that has no --interval."""

@@ -77,9 +77,11 @@ class FirstTests(WholeCase):
         """With --rights, a user who has keys in the cluster already is not shut out of anything."""
         self.restore_words()
         self.do(self.new.users.add("app", ["*:all"]))
-        self.hang_in_large("--first a --rights --yes")
+        running = self.hang_in_large("--first a --rights --yes")
         self.assertTrue(self.works(self.reader))
         self.do(self.as_app().upload(b"", "own/x", replication=1))
+        running.cancel()
+        self.assertRaises(CancelledError, self.world.run_until, running, 10)
 
     @slow
     def test_python(self):

@@ -1,0 +1,166 @@
+"""The weekly test of a mirror, and the sample that it reads."""
+
+import os
+from collections import Counter
+from random import Random
+
+from twisted.internet.defer import CancelledError
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.commands.status import mirror_line
+from dfs.client.health import ProblemKind
+from dfs.client.sync.mirror import sample, spot_check
+from dfs.client.sync.mirror.sample import MAX_BYTES, MAX_FILES, MAX_OF_FILE, Sample
+from dfs.client.sync.mirror.state import STATE
+from dfs.client.sync.mirror.test.test_lost import lose_files
+from dfs.client.sync.mirror.test.test_rounds import CHECK, RUN, MirrorCase
+from dfs.client.sync.mirror.test.test_whole import WholeCase
+from dfs.client.sync.test.services import AMAZON
+from dfs.client.sync.test.test_services import TARGET, ServiceCase
+from dfs.metaserver.tables import mirrors as tables
+from dfs.test.marks import slow
+
+WEEK = 100.0  # seconds
+
+
+def shorten_the_week(case):
+    case.patch(tables, "FIRST_TEST_MS", 0)
+    case.patch(tables, "TEST_PERIOD_MS", WEEK * 1000)
+
+
+def alarms(case):
+    case.world.run(15)
+    return [each for each in case.do(case.fs.monitor.health()).problems if each.kind is ProblemKind.MIRROR]
+
+
+def drawn(seed, sizes):
+    found = Sample(Random(seed))
+    for number, size in enumerate(sizes):
+        found.offer(number, size)
+    return found.drawn()
+
+
+class SampleTests(SynchronousTestCase):
+    def test_bounds(self):
+        """A sample is bounded in files and in bytes, and has files of any size."""
+        self.assertEqual(len(drawn(1, [10] * 1000)), MAX_FILES)
+        self.assertEqual(len(drawn(1, [1 << 40] * 1000)), MAX_BYTES // MAX_OF_FILE)
+
+    def test_fair(self):
+        """Early and late files are drawn alike, also where the bytes allow only few."""
+        for size in (10, 1 << 40):
+            halves = Counter(number // 200 for seed in range(100) for number in drawn(seed, [size] * 400))
+            self.assertLess(abs(halves[0] - halves[1]), 0.1 * halves.total())
+
+
+class FolderTests(MirrorCase):
+    def setUp(self):
+        super().setUp()
+        shorten_the_week(self)
+
+    def damage(self, name, content):
+        properties = self.do(self.fs.stat(name)).properties
+        self.do(self.fs.upload(content, name, replace=True, replication=1, properties=lambda: properties))
+
+    @slow
+    def test_once_a_week(self):
+        """A running mirror tests by itself.  The date outlasts its process, and is shown."""
+        running = self.begin(RUN)
+        self.world.run(10)
+        first = self.status().tested_ms
+        self.assertIn("tested on 20", mirror_line(self.mirror("list")))
+        running.cancel()
+        self.assertRaises(CancelledError, self.world.run_until, running, 10)
+
+        running = self.begin(RUN)
+        self.world.run(WEEK / 2)
+        self.assertEqual(self.status().tested_ms, first)
+        self.world.run(WEEK / 2)
+        self.assertApproximates(self.status().tested_ms - first, WEEK * 1000, 3000)
+        self.assertEqual((self.status().test_problem, alarms(self)), ("", []))
+        running.cancel()
+        self.assertRaises(CancelledError, self.world.run_until, running, 10)
+
+    @slow
+    def test_finding(self):
+        """Damage is a problem.  Neither a later sample nor a quick check ends it, but a repair does."""
+        self.round()
+        self.damage("b/old", b"odd")
+        self.do(self.fs.delete("b/gone"))
+        self.world.run(WEEK)
+        self.round()
+        self.assertIn("2 missing or damaged files at the target, among them a/gone", mirror_line(self.mirror("list")))
+        self.assertIn("dfs mirror check m dfs:b/ --repair", alarms(self)[0].sentence)
+
+        self.delete("old", "gone")
+        self.world.run(WEEK)
+        before = self.status().tested_ms
+        self.round()
+        self.mirror(f"{CHECK} --quick")
+        self.assertGreater(self.status().tested_ms, before)
+        self.damage("b/kept", b"kelp")
+        self.mirror(CHECK, 1)
+        self.assertIn("a/gone", self.status().test_problem)
+        self.mirror(f"{CHECK} --repair")
+        self.assertEqual((self.status().test_problem, alarms(self)), ("", []))
+
+    @slow
+    def test_no_false_alarm(self):
+        """Files that have changed since the round, and one that the source has lost, are not held against the copy."""
+        self.put("lost")
+        self.round()
+        lose_files(self, "a/lost")
+        self.world.run(WEEK)
+        test_folder = spot_check._test_folder
+
+        async def change_first(copy, paths):
+            await self.fs.upload(b"new", "a/old", replace=True, replication=1)
+            await self.fs.delete("a/gone")
+            return await test_folder(copy, paths)
+
+        self.patch(spot_check, "_test_folder", change_first)
+        self.round()
+        test = self.do(self.fs.mirrors.find("m")).details.test
+        self.assertEqual((test.files, test.wrong), (1, 0))
+
+    def test_long_file(self):
+        """Only the beginning of a long file is read."""
+        self.patch(sample, "MAX_OF_FILE", 2)
+        self.round()
+        self.assertEqual(self.status().test_problem, "")
+        lose_files(self, "b/kept")
+        self.world.run(WEEK)
+        self.round()
+        self.assertIn("a/kept", self.status().test_problem)
+
+
+class AllBucketsTests(WholeCase):
+    @slow
+    def test_buckets(self):
+        """The sample comes from all buckets.  A copy without its state is a finding, because no restore finds it."""
+        shorten_the_week(self)
+        self.put("x", folder="b/")
+        self.put("loose", folder="")
+        self.round()
+        test = self.do(self.fs.mirrors.find("all")).details.test
+        self.assertEqual((test.files, test.wrong), (5, 0))
+        self.do(self.far.delete("backup/b/" + STATE))
+        self.world.run(WEEK)
+        self.round()
+        self.assertIn("b/" + STATE, self.status().test_problem)
+
+
+class ServiceTests(ServiceCase):
+    @slow
+    def test_as_printed(self):
+        """A flipped bit at an S3 service is found, and the command of the problem mends it."""
+        self.serve(AMAZON)
+        run = f"run m {TARGET} --once --endpoint-url {os.environ['AWS_ENDPOINT_URL']}"
+        self.mirror(run)
+        (stored,) = (each for key, each in self.service.objects().items() if key.endswith("/old"))
+        stored.body = b"ole"
+        shorten_the_week(self)
+        self.mirror(run)
+        (problem,) = alarms(self)
+        self.assertEqual(self.mirror(problem.advice[0].lines()[0].removeprefix("dfs mirror "))["repaired"], 1)
+        self.assertEqual(alarms(self), [])
