@@ -38,7 +38,7 @@ class Mirrors(MirrorTargets):
     async def run(
         self,
         name: str,
-        target: str,
+        target: str = "",
         *,
         source_login: Login | str | None = None,
         target_login: Login | str | None = None,
@@ -56,6 +56,7 @@ class Mirrors(MirrorTargets):
         Warnings, such as that the target is no backup, and outages go to Twisted's log.
 
         :param target: ``s3://BUCKET/PREFIX``, or ``dfs:FOLDER`` with a login for the cluster that is not this one.
+            "" is the stored target, which takes the cluster's key.
         :param source_login: for the cluster that has the mirror: a login, its text, or the path of a file that has it.
         :param target_login: the same for the cluster of the target.
         :param once: without it the call goes on, round after round and through outages, until it is cancelled.
@@ -84,7 +85,7 @@ class Mirrors(MirrorTargets):
     async def check(
         self,
         name: str,
-        target: str,
+        target: str = "",
         *,
         source_login: Login | str | None = None,
         target_login: Login | str | None = None,

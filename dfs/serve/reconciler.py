@@ -18,7 +18,7 @@ from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.health import Health
-from dfs.protocol.levels import FAILED_START_LEVEL
+from dfs.protocol.levels import FAILED_START_LEVEL, STORED_TARGET_LEVEL
 from dfs.protocol.messages import Backups, GetStatus, LineageReport, Members, NodeInfo, Status
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
@@ -183,6 +183,9 @@ class Reconciler:
 
         if seen.backups is not None and machine.is_local(seen.members.leader or "") and not plan.is_adding:
             self._backups.poll(machine.login, seen.backups)
+        if served.level >= STORED_TARGET_LEVEL and any(record.has_chunks for _, record in machine.in_use()):
+            with suppress(DFSError):  # a takeover is refused while the metadata is read-only; the next round asks again
+                self._servers.mirrors.update(machine.name, await client.mirrors.claim(machine.name))
         scheme = self._actor.scheme or seen.scheme
         return View(seen.nodes, seen.members, scheme, plan.is_adding, plan.is_settled and is_complete)
 

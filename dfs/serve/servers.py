@@ -18,6 +18,7 @@ from dfs.serve import network
 from dfs.serve.disk import Disk
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, STOP_TIMEOUT, IKeyFile, ILauncher, Start
 from dfs.serve.machine import Machine
+from dfs.serve.mirrors import MirrorJobs
 from dfs.serve.record import DiskRecord
 
 KILL_TIMEOUT = 2.0  # a server that waits for a hanging disk never ends
@@ -169,7 +170,7 @@ class Servers:
     :ivar dismissed: members that are stopped, so that their folders can be set aside.
     :ivar restarts: how often each server has ended by itself and was started again, since this was cleared.
     :ivar is_terse: a server's end that was logged lately is not logged again, because the owner knows its cause.
-    :ivar mirrors: the arguments of `dfs mirror run` for each.  They start with the gateway.
+    :ivar mirrors: they start with the gateway.
     :ivar ledger: there the gateway says which further gateway processes it wants.
     """
 
@@ -183,7 +184,7 @@ class Servers:
         log: Callable[[str], None],
     ) -> None:
         self.gateway_addresses = gateway_addresses
-        self.mirrors: dict[str, list[str]] = {}
+        self.mirrors = MirrorJobs(log)
         self.ledger = Ledger()
         self.has_gateway = False
         self.has_members = True
@@ -331,10 +332,10 @@ class Servers:
         if self.has_gateway:
             yield self._gateway(0)
             yield from (self._gateway(row) for row, start in enumerate(self.ledger.wanted) if start)
-            for name, words in self.mirrors.items():
-                arguments = (self._key_file.path, ",".join(machine.addresses), *words)
-                version = frozenset(machine.addresses), self._others_version
-                yield Wanted(f"mirror {name}", MIRROR, arguments, version)
+            for job in self.mirrors:
+                arguments = (self._key_file.path, ",".join(machine.addresses), *job.words)
+                version = frozenset(machine.addresses), self._others_version, job.version
+                yield Wanted(job.name, MIRROR, arguments, version)
 
     def _common(self, name: str, folder: str, port: int) -> tuple[str, ...]:
         machine = self._machine

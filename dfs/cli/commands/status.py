@@ -123,7 +123,7 @@ def unprotected_lines(health: Health) -> list[str]:
     if others := buckets[MAX_UNPROTECTED_NAMED:]:
         over = "over " * health.unprotected.is_cut
         named.append(f"and {over}{len(others)} more ({over}{format_size(sum(each.bytes for each in others))})")
-    hint = "`dfs mirror add --help` shows how to make one; `dfs mirror exempt BUCKET` marks a bucket that needs none"
+    hint = "`dfs mirror add NAME --all --to TARGET` adds one; `dfs mirror exempt BUCKET` marks a bucket that needs none"
     return [printable(f"backup  missing for {', '.join(named)}"), f"        {hint}"]
 
 
@@ -145,7 +145,13 @@ def mirror_line(mirror: dict[str, Any]) -> str:
         parts.append(f"tested on {show_time(mirror['tested_ms'])[:10]}")
     if mirror["keeps_past"] is False:
         parts.append("the target keeps no history")
+    if left_out := mirror.get("left_out"):
+        parts.append(f"leaves out {', '.join(map(folder_title, left_out))}")
     where = folder_title(mirror["folder"]) + (f" to {mirror['target']}" if mirror["target"] else "")
+    if mirror.get("is_encrypted"):
+        where += ", encrypted"
+    if machine := mirror.get("machine"):
+        where += f", run by {machine}"
     return printable(f"{mirror['name']} ({where}): " + "; ".join(filter(None, (*parts, mirror["problem"]))))
 
 

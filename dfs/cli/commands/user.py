@@ -211,20 +211,27 @@ def _say(options: argparse.Namespace, document: dict[str, Any], text: str) -> No
         print(text)
 
 
+def read_secret_key() -> str:
+    """Read the secret of --access-key from stdin, so that it is in no list of processes and in no shell's history.
+    Raises UsageError.
+    """
+    try:
+        if sys.stdin.isatty():
+            return pasted(getpass.getpass("secret key (it is not shown): "))
+        return pasted(text_of(sys.stdin.buffer.read(MAX_INPUT)))
+    except (UnicodeError, EOFError):
+        raise UsageError("no secret key was read", "give it on stdin, with < FILE") from None
+
+
 def _read_secret(options: argparse.Namespace) -> None:
-    """Read the secret of --access-key from stdin, so that it is in no list of processes and in no shell's history."""
     options.s3_keys = None
     if options.access_key is None:
         return
+    options.access_key = pasted(options.access_key)
+    options.s3_keys = options.access_key, read_secret_key()
     try:
-        if sys.stdin.isatty():
-            typed = getpass.getpass("secret key (it is not shown): ")
-        else:
-            typed = text_of(sys.stdin.buffer.read(MAX_INPUT))
-        options.access_key = pasted(options.access_key)
-        options.s3_keys = options.access_key, pasted(typed)
         check_chosen(ChosenKey(options.access_key, options.s3_keys[1].encode()))
-    except (BadRequest, UnicodeError, EOFError) as error:
+    except (BadRequest, UnicodeError) as error:
         message, hint = (error.message, error.hint) if isinstance(error, BadRequest) else ("no secret key was read", "")
         raise UsageError(message, hint or "give it on stdin, as in `dfs user add ... < FILE`") from None
 

@@ -2,6 +2,7 @@
 
 actions    the table of the actions
 records    add, list, remove, confirm and exempt
+targets    the flags of a stored target; change
 copying    run, check and prune
 restoring  restore, times and promote
 clusters   opens the clusters or the service that the flags name

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from dfs.cli.command import Action
-from dfs.cli.mirror import copying, records, restoring
+from dfs.cli.mirror import copying, records, restoring, targets
 
 MIRROR = (
     Action("add", "Add a mirror of all buckets and users, or of one bucket.", records.ADD),
     Action("list", "Show the mirrors, and how far behind each is.", records.LIST, "ls"),
+    Action("change", "Change a mirror's target or its keys, or leave buckets out.", targets.CHANGE),
     Action("remove", "Remove a mirror. Its target keeps its files.", records.REMOVE, "rm"),
     Action("run", "Copy the folder to a target, and keep it current.", copying.RUN),
     Action("check", "Read the folder and its copy, and list what differs.", copying.CHECK),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import re
 import sys
 from collections.abc import Sequence
 from functools import partial
@@ -15,7 +14,7 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.commands.status import folder_title
 from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.mirror.clusters import AGAIN, check_sides, name_flag, parse_place, setup_of, transfer_flags
-from dfs.cli.mirror.records import parse_bucket
+from dfs.cli.mirror.targets import parse_bucket, parse_rate
 from dfs.cli.output import Bar, count, show_time
 from dfs.cli.sync import Printer
 from dfs.client.errors import DFSError
@@ -25,10 +24,9 @@ from dfs.client.sync.mirror import check as checking
 from dfs.client.sync.mirror import prune as pruning
 from dfs.client.sync.mirror.leftovers import PRUNE_HINT
 from dfs.client.sync.mirror.options import (
-    MIN_RATE_LIMIT,
     MirrorOptions,
 )
-from dfs.client.sync.mirror.whole import MirrorRunner
+from dfs.client.sync.mirror.stored import run_mirror
 from dfs.client.sync.options import S3, SCHEME
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings
@@ -36,6 +34,7 @@ from dfs.runtime.units import format_size
 
 MAX_REPORTED = 10_000
 EXAMPLES = """examples:
+  dfs mirror run NAME                                        to its stored target, without `dfs serve`
   dfs mirror run NAME s3://backup --profile offsite          a mirror of all buckets
   dfs mirror run NAME s3://backup/photos --profile offsite   to a bucket
   dfs mirror run NAME dfs:photos --from first.login          typed at the second site
@@ -91,7 +90,7 @@ def mirror_options(options: argparse.Namespace) -> MirrorOptions:
 
 async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     setup = setup_of(options, settings, runtime, Journal(options.json, bar, options.once))
-    return int(not (await MirrorRunner(setup, mirror_options(options)).run()).is_complete)
+    return int(not (await run_mirror(setup, mirror_options(options))).is_complete)
 
 
 async def check(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
@@ -115,18 +114,10 @@ async def prune(options: argparse.Namespace, settings: Settings, runtime: Runtim
     return int(done.left > 0)
 
 
-def _rate(text: str) -> int:
-    """Parse a rate such as 5MB or 40Mbit into bytes a second, for argparse."""
-    bits = re.fullmatch(r"(.*?[kmg]?)bit", text := text.removesuffix("/s"), re.IGNORECASE)
-    rate = flags.size(f"{bits[1]}B") // 8 if bits else flags.size(text)
-    if rate < MIN_RATE_LIMIT:
-        raise argparse.ArgumentTypeError(f"{text!r} is less than 10 kB a second; write it as in 5MB or 40Mbit")
-    return rate
-
-
 def _target_flags(parser: Parser) -> None:
     name_flag(parser)
-    parser.add_argument("target", type=parse_place, help=f"where the copy is: {S3}BUCKET/PREFIX or {SCHEME}FOLDER")
+    text = f"where the copy is: {S3}BUCKET/PREFIX or {SCHEME}FOLDER (default: the stored target)"
+    parser.add_argument("target", nargs="?", type=parse_place, help=text)
     parser.add_argument("--to", dest="target_login", metavar="FILE", help="a file with a login for the target cluster")
     transfer_flags(parser, "the cluster that has the mirror")
 
@@ -135,7 +126,7 @@ def _run_flags(parser: Parser) -> None:
     parser.epilog = EXAMPLES
     _target_flags(parser)
     add = parser.add_argument
-    add("--limit", type=_rate, metavar="RATE", help="copy at most so much a second, such as 5MB or 40Mbit")
+    add("--limit", type=parse_rate, metavar="RATE", help="copy at most so much a second, such as 5MB or 40Mbit")
     add(
         "--interval",
         type=flags.duration,
@@ -162,6 +153,7 @@ def _prune_flags(parser: Parser) -> None:
 
 
 def _check_clusters(options: argparse.Namespace) -> None:
+    options.target = options.target or ""
     check_sides(options, "--from FILE or --to FILE")
     if options.action == "run":
         mirror_options(options)

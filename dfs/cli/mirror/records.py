@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import os
+from collections.abc import Callable
+from typing import Any
 
 from attrs import asdict
 
@@ -14,10 +16,13 @@ from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import name_flag
 from dfs.cli.mirror.key_file import make_key_file, read_key
+from dfs.cli.mirror.targets import check_buckets, given_flags, parse_bucket, read_secret, target_flags, target_of
 from dfs.cli.output import count, print_json, printable
+from dfs.client.admin.mirror_targets import Target
 from dfs.client.admin.mirrors import ALARM_AFTER
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest, FileExists, FileNotFound, Forbidden
+from dfs.client.health.words import shell_word
 from dfs.protocol.errors import UnknownRequest, VersionMismatch
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
 from dfs.runtime.interfaces import Runtime
@@ -25,42 +30,103 @@ from dfs.runtime.interfaces import Runtime
 REFUSALS = (BadRequest, FileExists, FileNotFound, Forbidden, UnknownRequest, VersionMismatch)
 """After any other error, the mirror may have been added."""
 
+KEY_FILE = "backup.key"
 KEEP_KEY = "Copy it to another place now. Without it a restore brings the files, but no users and no keys."
 
 
+EXAMPLES = """examples:
+  dfs mirror add usb --all --to /mnt/usb
+  dfs mirror add cloud --all --encrypt --to s3://backup --endpoint-url https://s3.example.com --access-key KEY
+
+The target is tested first, and `dfs serve` does the copying. Without --to, `dfs mirror run` names the target."""
+
+
+async def _add_to_target(
+    client: Client, options: argparse.Namespace, key: str = "", on_tested: Callable[[], None] | None = None
+) -> tuple[list[str], dict[str, Any]]:
+    """Add a mirror with the target of --to.  Returns the lines to print, and the fields for --json."""
+    done = await client.mirrors.set_up(
+        options.name,
+        target_of(options, Target(options.to)),
+        folder=options.folder,
+        key=key,
+        leave_out=options.leave_out,
+        take_over=options.take_over,
+        user=options.user,
+        alarm_after=options.alarm_after,
+        on_tested=on_tested,
+    )
+    fields = {"target": options.to, "keeps_past": done.test.keeps_past, "machine": done.test.machine}
+    return list(done.messages), fields | {"messages": done.messages}
+
+
 async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    await check_buckets(client, options.leave_out)
     path = options.backup_key
     is_new = make_key_file(path, runtime)  # the key is on disk before the cluster uses it
     key = read_key(path).line()
-    try:
-        await client.mirrors.add_all(options.name, key=key, user=options.user, alarm_after=options.alarm_after)
-    except REFUSALS:
-        if is_new:  # it opens nothing, and could be taken for the key of a mirror that exists
-            os.unlink(path)
-        raise
+    is_sent = not options.to
 
-    text = f"added the mirror {options.name} of all buckets and users; `dfs mirror run` does the copying\n"
+    def on_tested() -> None:
+        nonlocal is_sent
+        is_sent = True
+
+    lines: list[str] = []
+    fields: dict[str, Any] = {}
+    try:
+        if options.to:
+            lines, fields = await _add_to_target(client, options, key, on_tested)
+        else:
+            await client.mirrors.add_all(options.name, key=key, user=options.user, alarm_after=options.alarm_after)
+    except Exception as error:
+        if is_new and (isinstance(error, REFUSALS) or not is_sent):
+            os.unlink(path)  # it opens nothing, and could be taken for the key of a mirror that exists
+        raise
+    if options.leave_out and not options.to:
+        await client.mirrors.leave_out(options.name, options.leave_out)
+
+    but = f", without {', '.join(map(folder_title, options.leave_out))}" if options.leave_out else ""
+    lines.insert(0, _added(options, f"all buckets and users{but}"))
     if is_new:
-        text += f"A new backup key is in {printable(path)}. {KEEP_KEY}"
+        lines.append(f"A new backup key is in {path}. {KEEP_KEY}")
     else:
-        text += f"It uses the backup key that is in {printable(path)} already. Keep a copy in another place."
-    return shared.report(options, text, name=options.name, folder=ALL_BUCKETS, backup_key=path, new_key=is_new)
+        lines.append(f"It uses the backup key that is in {path} already. Keep a copy in another place.")
+    fields |= {"name": options.name, "folder": ALL_BUCKETS, "backup_key": path, "new_key": is_new}
+    return shared.report(options, "\n".join(map(printable, lines)), **fields)
+
+
+def _added(options: argparse.Namespace, what: str) -> str:
+    ending = f", to {options.to}" if options.to else "; `dfs mirror run` does the copying"
+    return f"added the mirror {options.name} of {what}{ending}"
 
 
 async def exempt(client: Client, options: argparse.Namespace) -> int:
-    await client.mirrors.exempt(options.bucket, not options.off)
+    bucket = options.bucket
+    await client.mirrors.exempt(bucket, not options.off)
     what = "a backup is expected again" if options.off else "no backup is needed"
-    text = printable(f"{folder_title(options.bucket)}: {what}")
-    return shared.report(options, text, folder=options.bucket, exempt=not options.off)
+    lines = [f"{folder_title(bucket)}: {what}"]
+    word = shell_word(bucket or "/")
+    for each in await client.mirrors.list():
+        change = f"dfs mirror change {each.name}"
+        if options.off and bucket in each.left_out:
+            lines.append(f"The mirror {each.name} still leaves it out; `{change} --include {word}` changes that.")
+        elif not options.off and each.folder == ALL_BUCKETS and bucket not in each.left_out:
+            lines.append(f"That does not stop the mirror {each.name}; `{change} --leave-out {word}` does.")
+    return shared.report(options, "\n".join(map(printable, lines)), folder=bucket, exempt=not options.off)
 
 
 async def add(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     if options.all:
         return await _add_all(client, options, runtime)
     await shared.known_folder(client, options.folder)
-    await client.mirrors.add(options.name, options.folder, user=options.user, alarm_after=options.alarm_after)
-    text = f"added the mirror {options.name} of {printable(options.folder)}; `dfs mirror run` does the copying"
-    return shared.report(options, text, name=options.name, folder=options.folder)
+    lines: list[str] = []
+    fields: dict[str, Any] = {}
+    if options.to:
+        lines, fields = await _add_to_target(client, options)
+    else:
+        await client.mirrors.add(options.name, options.folder, user=options.user, alarm_after=options.alarm_after)
+    text = "\n".join(map(printable, (_added(options, options.folder), *lines)))
+    return shared.report(options, text, name=options.name, folder=options.folder, **fields)
 
 
 async def show(client: Client, options: argparse.Namespace) -> int:
@@ -88,16 +154,12 @@ async def confirm(client: Client, options: argparse.Namespace) -> int:
     return shared.report(options, f"the mirror {options.name} carries out {what}", name=options.name, deletes=held)
 
 
-def parse_bucket(text: str) -> str:
-    """Parse a bucket's name for argparse.  ``/`` becomes "", for the files outside buckets."""
-    return "" if text == "/" else shared.top(text)
-
-
 def _add_flags(parser: Parser) -> None:
+    parser.epilog = EXAMPLES
     name_flag(parser)
     parser.add_argument("folder", nargs="?", type=shared.top, help="the bucket to copy, unless --all is given")
     parser.add_argument("--all", action="store_true", help="copy all buckets, also future ones, and the users")
-    text = "with --all: the file with the key that encrypts the users; it is made if it is missing"
+    text = f"with --all: the file with the key for a restore; it is made if it is missing (with --to: {KEY_FILE})"
     parser.add_argument("--backup-key", metavar="FILE", help=text)
     parser.add_argument("--user", default="", help="who may run it besides admins; needs read and list on the folder")
     parser.add_argument(
@@ -107,14 +169,22 @@ def _add_flags(parser: Parser) -> None:
         metavar="TIME",
         help="raise an alarm when it lags or fails for longer than this (default: 1h)",
     )
+    target_flags(parser)
 
 
 def _check_add(options: argparse.Namespace) -> None:
     check_scope(options, "photos")
     if options.backup_key and not options.all:
         raise UsageError("--backup-key works only with --all", "the copy of one bucket has no users")
+    if options.all and options.to:
+        options.backup_key = options.backup_key or KEY_FILE
     if options.all and not options.backup_key:
-        raise UsageError("--all needs a file for the key that encrypts the users", "add --backup-key backup.key")
+        raise UsageError("--all needs a file for the key that encrypts the users", f"add --backup-key {KEY_FILE}")
+    if options.leave_out and not options.all:
+        raise UsageError("--leave-out works only with --all", "")
+    if not options.to and (given := given_flags(options)):
+        raise UsageError(f"{given[0]} works only with --to", "name the target with --to")
+    read_secret(options)
 
 
 def check_scope(options: argparse.Namespace, example: str) -> None:

@@ -192,6 +192,8 @@ def _mirror(text: str) -> tuple[str, list[str]]:
         options = parse_run(words := shlex.split(text))
     except (UsageError, ValueError) as error:
         raise argparse.ArgumentTypeError(f"{text!r} does not fit `dfs mirror run`: {error}") from None
+    if not options.target:
+        raise argparse.ArgumentTypeError(f"{text!r} names no target; a mirror with a stored target needs no flag")
     for name in ("once", "meta", "dir", "config", "json"):
         if getattr(options, name):
             raise argparse.ArgumentTypeError(f"a mirror of `dfs serve` takes no --{name}")
@@ -262,7 +264,7 @@ def _flags(parser: Parser) -> None:
         type=_mirror,
         action="append",
         default=[],
-        help="run a mirror too; these are the words of `dfs mirror run`, in quotes",
+        help="run a mirror that has no stored target; these are the words of `dfs mirror run`, in quotes",
     )
     add("--join", metavar="INVITATION", help="join the cluster that printed this with `dfs invite`; - reads stdin")
     add(
@@ -689,7 +691,7 @@ async def _run(
         log(f"{path} will be deleted with the container; to keep the files, start with a volume at /data")
 
     servers = Servers(machine, gateway_addresses, options.launcher, options.key_file, runtime, log)
-    servers.mirrors = dict(options.mirror)
+    servers.mirrors.flagged = dict(options.mirror)
     servers.ledger = options.ledger
     service = Service(machine, servers, runtime, settings[DEAD_AFTER], log)
     replication = settings.chosen(REPLICATION)

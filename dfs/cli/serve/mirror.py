@@ -1,9 +1,12 @@
-"""`dfs mirror run` as one of the servers of `dfs serve`; dfs.cli.serve.host says what such a module provides."""
+"""A mirror, or the test of a target, as one of the servers of `dfs serve`.  dfs.cli.serve.host says what such a module
+provides.
+"""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from attrs import evolve
 from twisted.application.service import Service
@@ -15,22 +18,36 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror.clusters import setup_of
 from dfs.cli.mirror.copying import Journal, mirror_options, parse_run
 from dfs.cli.output import Bar, printable
+from dfs.client.errors import DFSError
 from dfs.client.logins import Login
-from dfs.client.sync.mirror.whole import MirrorRunner
+from dfs.client.sync.mirror.stored import run_mirror, run_test
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
+from dfs.serve.mirrors import STORED, TEST
 
 _log = Logger()
 
+STOP_PATIENCE = 15.0
+"""Seconds for which a runner that the leader no longer wants waits for `dfs serve` to stop it."""
+
 
 class Options:
-    """The arguments of a hosted mirror: the cluster's key file, the addresses of its members, and then those of `dfs
-    mirror run`.
+    """The arguments of a hosted mirror: the cluster's key file, the addresses of its members, and then the words of
+    a MirrorJob.  Those are the arguments of `dfs mirror run`, unless they begin with STORED or TEST.
     """
 
     def parseOptions(self, words: Sequence[str]) -> None:
         self._key_file = words[0]
         self._meta = tuple(words[1].split(","))
-        self.command = parse_run(words[2:])
+        self.machine = ""
+        self.test = 0
+        job = words[2:]
+        if job[0] == STORED:
+            _, self.machine, *job = job
+        elif job[0] == TEST:
+            self.test = int(job[1])
+            job = ["test"]  # any name will do: a test takes only the settings from the command
+        self.command = parse_run(job)
 
     def try_start(self) -> None:
         self.settings = settings_of(self.command)
@@ -51,13 +68,13 @@ class LogJournal(Journal):
 
 
 class MirrorService(Service):
-    """Runs one mirror as a Twisted service.
+    """Runs one mirror or one test as a Twisted service.
 
     :param end: ends this server with a message.  `dfs serve` starts it again after a while.
     """
 
-    def __init__(self, runner: MirrorRunner, end: Callable[[str], None]) -> None:
-        self._runner = runner
+    def __init__(self, work: Callable[[], Awaitable[object]], end: Callable[[str], None]) -> None:
+        self._work = work
         self._end = end
 
     def startService(self) -> None:
@@ -66,10 +83,10 @@ class MirrorService(Service):
 
     async def _run(self) -> None:
         try:
-            await self._runner.run()
+            await self._work()
         except CancelledError:
             return
-        except (CommandFailed, UsageError) as error:
+        except (CommandFailed, DFSError, UsageError) as error:
             self._end(f"{error}; {error.hint}" if error.hint else str(error))
         except Exception as error:  # noqa: BLE001 - without this the mirror would stand still in silence
             _log.failure("the mirror failed")
@@ -81,7 +98,21 @@ class MirrorService(Service):
         return self._running
 
 
+async def _until_stopped(runtime: Runtime, work: Callable[[], Awaitable[object]]) -> None:
+    """Do work that the leader has given this machine.  It fails when its mirror is removed, changed or moved.  That is
+    no error, so the failure is raised only if `dfs serve` does not stop this server soon after.
+    """
+    try:
+        await work()
+    except (CommandFailed, DFSError):
+        await pause(runtime.reactor, STOP_PATIENCE)
+        raise
+
+
 def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: object) -> MirrorService:
     journal = LogJournal(False, Bar("", sys.stderr, False), False)
     setup = setup_of(options.command, options.settings, runtime, journal, options.login)
-    return MirrorService(MirrorRunner(setup, mirror_options(options.command)), end)
+    if options.test:
+        return MirrorService(partial(_until_stopped, runtime, partial(run_test, setup, options.test)), end)
+    run = partial(run_mirror, setup, mirror_options(options.command), options.machine)
+    return MirrorService(partial(_until_stopped, runtime, run) if options.machine else run, end)

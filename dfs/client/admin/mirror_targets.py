@@ -5,7 +5,7 @@ command and the console only show what these calls return.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from urllib.parse import urlsplit
 
 from attrs import evolve, field, frozen
@@ -165,6 +165,7 @@ class MirrorTargets(MirrorRecords):
         take_over: bool = False,
         user: str = "",
         alarm_after: float = ALARM_AFTER,
+        on_tested: Callable[[], None] | None = None,
     ) -> MirrorSetUp:
         """Test a target, and add a mirror to it, which `dfs serve` then runs.  If the test fails, nothing is added.
         Show the ``messages`` of the result, and store its ``key`` in another place.
@@ -174,6 +175,7 @@ class MirrorTargets(MirrorRecords):
         :param encrypt: encrypt the files, their metadata and the settings.  Names and sizes stay visible.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         :param take_over: use the target although it holds the copy of another mirror.
+        :param on_tested: is called when the target has passed.  After an error before that, no mirror was added.
         :raises FileExists: a mirror has this name, or the target holds the copy of another one.
         """
         from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
@@ -195,6 +197,8 @@ class MirrorTargets(MirrorRecords):
 
         top = m.ALL_BUCKETS if folder is None else under(folder)
         stored, test = await self._prepare(name, top, stored, secrets, take_over, is_new=True)
+        if on_tested:
+            on_tested()
         new = m.NewMirror(top, user, milliseconds(alarm_after), backup_key.public_key if backup_key else b"")
         await self._change(m.ConfigureMirror, name, new, stored, secrets, test.machine, left_out, ())
         messages = *test.messages, _who_copies(name, test.machine)
@@ -228,7 +232,7 @@ class MirrorTargets(MirrorRecords):
         found = await self.find(name)
         stored, secrets = stored_form(target)
         if (former := found.details.target) is not None:
-            stored = evolve(stored, is_encrypted=former.is_encrypted, former_owner=former.former_owner)
+            stored = evolve(stored, is_encrypted=former.is_encrypted)
         stored, test = await self._prepare(name, found.mirror.folder, stored, secrets, take_over, is_new=False)
         await self._change(m.ConfigureMirror, name, None, stored, secrets, test.machine, (), ())
         return *test.messages, _who_copies(name, test.machine)
@@ -250,7 +254,7 @@ class MirrorTargets(MirrorRecords):
 
         cluster = (await self._context.ask(m.GetStatus(), m.Status)).cluster_id.hex()
         is_foreign = verdict.owner and (verdict.owner, verdict.owner_folder) != (f"{cluster} {name}", folder)
-        if is_foreign and verdict.owner != target.former_owner:
+        if is_foreign:
             if not take_over:
                 whose = "this cluster" if verdict.owner.startswith(cluster) else "another cluster"
                 hint = "choose another target; or restore what you need from it first, and then give --take-over"

@@ -46,6 +46,7 @@ from dfs.client.results import (
 from dfs.client.sync import sides
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.run import run_import
+from dfs.client.sync.mirror import stored
 from dfs.client.sync.mirror.check import check
 from dfs.client.sync.mirror.options import Connect, MirrorOptions, Setup, check_logins
 from dfs.client.sync.mirror.probe import probe
@@ -54,7 +55,6 @@ from dfs.client.sync.mirror.recover import restore
 from dfs.client.sync.mirror.restore_all import Ready, restore_all
 from dfs.client.sync.mirror.restore_lost import restore_lost
 from dfs.client.sync.mirror.times import copy_times
-from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions, TransferOptions
 from dfs.client.walk import Skipped
@@ -251,7 +251,7 @@ async def run_mirror(
 ) -> RoundResult:
     with _as_dfs_errors():
         setup = _setup(context, target, source_login, target_login, transfer, recorder)
-        return await MirrorRunner(setup, MirrorOptions(name, target, **options)).run()
+        return await stored.run_mirror(setup, MirrorOptions(name, target, **options))
 
 
 async def check_mirror(

@@ -70,7 +70,8 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
         return f"the mirror {name} has failed for more than {limit}; `dfs mirror list` shows the error; {HOLDS_SPACE}"
     if (found.lag_ms or 0) > mirror.alarm_ms:
         what = f"is more than {limit} behind" if mirror.position else f"has not finished its first round in {limit}"
-        todo = "check that `dfs mirror run` is running, and see `dfs mirror list`"
+        runner = f"`dfs serve` on {machine}" if (machine := found.details.machine) else "`dfs mirror run`"
+        todo = f"check that {runner} is running, and see `dfs mirror list`"
         return f"the mirror {name} {what}; {todo}; {HOLDS_SPACE}"
     if (test := found.details.test) and test.wrong:
         return f"the weekly test of the mirror {name} has found missing or damaged files at its target"

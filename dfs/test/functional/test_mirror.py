@@ -6,6 +6,8 @@ from pathlib import Path
 
 from dfs.test.functional.served import ServeCase
 
+SECRET = b"the-secret-of-the-target"
+
 
 class ServedMirrorTests(ServeCase):
     def test_served(self):
@@ -14,7 +16,7 @@ class ServedMirrorTests(ServeCase):
         Path(self.folder, "far.login").write_text(self.dfs("user", "add", "near", "--allow", "copy/:all"))
         self.dfs("mkdir", "copy")
         self.dfs("snapshot", "schedule", "copy", "--every", "1h", "--count", "2", "--after-rounds")
-        for words, sentence in (("m", "required: target"), ("m dfs:copy --to far.login --once", "takes no --once")):
+        for words, sentence in (("m", "names no target"), ("m dfs:copy --to far.login --once", "takes no --once")):
             self.assertIn(sentence, self.run_dfs("serve", "--mirror", words, "disk").stderr.decode())
         words = "m dfs:copy --to far.login --interval 0.2"
         served = self.serve(1, self.disks("a"), "--mirror", words, DFS_PATIENCE="3", DFS_REPLICATION="1")
@@ -35,3 +37,54 @@ class ServedMirrorTests(ServeCase):
         self.until(lambda: "): current\n" in self.dfs("status"), "a current mirror")
         self.assertEqual(served.stop(), 0)
         self.assertNotIn("Traceback", served.errors)
+
+    def test_stored_target(self):
+        """One command tests a target and begins the backup, with no flag of `dfs serve`.  A target that fails adds
+        nothing.  The secret is in no output and on no disk, and the keys can be changed."""
+        far = self.serve(2, self.disks("far"))
+        there = "--dir", self.dir
+        self.dfs("mkdir", "backup")
+        self.dfs("user", "add", "near", "--allow", "backup/:all", "--access-key", "first-key", data=SECRET)
+        self.dfs("user", "add", "later", "--allow", "backup/:all", "--access-key", "second-key", data=SECRET + b"2")
+        served = self.serve(1, self.disks("a"), "--processes", "3", DFS_REPLICATION="1")
+        for name in ("photos/1", "camera/1"):
+            self.dfs("put", "-", name, data=b"text")
+
+        def has_runner():
+            return any("mirror" in name for name in served.family().values())
+
+        def arrives(name):
+            copy = f"backup/{name}"
+            self.until(lambda: self.run_dfs("cat", copy, *there).stdout == b"text", f"the copy of {name}")
+
+        target = "--to", "s3://backup", "--endpoint-url", f"http://{self.address(2)}:9000", "--interval", "0.2"
+        add = "mirror", "add", "cloud", "--all", *target, "--leave-out", "camera", "--access-key", "first-key"
+        said = self.dfs(*add, data=b"a wrong secret", code=7)
+        self.assertIn("the access key and its secret", said)
+        self.assertEqual((self.status().get("mirrors", []), Path(self.folder, "backup.key").exists()), ([], False))
+        self.until(lambda: not has_runner(), "the end of the test's process")
+
+        said += self.dfs(*add, data=SECRET + b"\n")
+        self.assertRegex(said, "(?s)keeps no history.*can read every file.*`dfs serve` on m1 does the copying")
+        arrives("photos/1")
+        self.assertTrue(has_runner())
+        self.until(lambda: "run by m1): current" in self.dfs("status"), "a current mirror")
+        self.assertRegex(self.dfs("status"), "leaves out camera/")
+        self.assertIn("`dfs serve` runs the mirror cloud already", self.dfs("mirror", "run", "cloud", code=1))
+
+        said += self.dfs("mirror", "change", "cloud", "--access-key", "second-key", "--json", data=SECRET + b"2")
+        self.assertEqual(self.run_dfs("user", "remove", "near", *there).returncode, 0)
+        self.dfs("put", "-", "photos/2", data=b"text")
+        arrives("photos/2")
+        self.assertNotIn(b"camera/1", self.run_dfs("ls", "--recursive", "backup/", *there).stdout)
+        self.assertIn("2 same", self.dfs("mirror", "check", "cloud"))
+
+        said += self.dfs("audit", "--json") + self.dfs("status", "--json") + served.errors
+        self.assertIn("first-key", said)
+        self.assertNotIn(SECRET.decode(), said)
+        self.dfs("mirror", "remove", "cloud")
+        self.until(lambda: not has_runner(), "the end of the mirror's process")
+        self.assertEqual(served.stop(), 0)
+        self.assertNotIn("Traceback", served.errors + far.errors)
+        on_disk = (each.read_bytes() for each in Path(self.dir).rglob("*") if each.is_file())
+        self.assertFalse(any(SECRET in content for content in on_disk))

@@ -11,6 +11,7 @@ census     counts the folder's files, so that a copy that lacks some is noticed
 probe      tests a target before it is stored
 rounds     one round: what has changed, the copies, then the deletes
 run        round after round, with retries through outages
+stored     runs a mirror to its stored target, and a test for the leader
 pace       how often a round may take a new snapshot
 giving_way when a round stops between two parts of its long files, so that newer small ones pass
 past       the snapshots or versions of the copy, and the copy as of a time

@@ -82,6 +82,7 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
 
     :param repair: copy what is missing or different.  Nothing is deleted.
     """
+    setup, target = await setup.for_target(name, target)
     async with setup.folder_cluster() as client:
         mirror = (await client.mirrors.find(name)).mirror
         if not mirror.position and not mirror.is_whole:
@@ -139,7 +140,10 @@ async def _check_buckets(
 ) -> Counter[str]:
     """Check each bucket of a whole mirror.  One that cannot be checked counts as missing, and the others go on."""
     counts: Counter[str] = Counter()
+    left_out = (await client.mirrors.find(name)).details.left_out
     async for usage in client.folders.usage():
+        if usage.folder in left_out:
+            continue
         source = SourceView.of_bucket(client, usage.folder)
         location = top.below(path_of(usage.folder))
         mirror = (await source.mirrors.find(name)).mirror

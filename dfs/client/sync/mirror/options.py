@@ -8,6 +8,7 @@ from contextlib import AbstractAsyncContextManager
 
 from attrs import evolve, field, frozen
 
+from dfs.client.admin.mirror_targets import MIN_RATE_LIMIT
 from dfs.client.base import BaseClient
 from dfs.client.folders import under
 from dfs.client.health.mirror_targets import with_flags
@@ -21,7 +22,6 @@ from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 
 POLL_INTERVAL = 10.0  # seconds between two looks for changes, unless an interval is given
-MIN_RATE_LIMIT = 10_000  # bytes a second
 
 Connect = Callable[[], AbstractAsyncContextManager[BaseClient]]
 """Gives a client to enter, such as a new one or ``nullcontext(client)``.  It is called again after an outage."""
@@ -138,8 +138,12 @@ def check_can_encrypt(target: str, is_encrypted: bool) -> None:
 
 def check_logins(location: str, transfer: TransferOptions, for_copy: bool, for_folder: bool, flags: str) -> None:
     """Raises UsageError unless the given logins fit the location: a bucket takes none, and a second cluster needs one.
-    ``flags`` names the flags that give a login.
+    ``flags`` names the flags that give a login.  The location "" is a stored target.
     """
+    if not location:
+        if for_copy or transfer.endpoint_url or transfer.profile:
+            raise UsageError("a stored target takes no login, profile or URL", "name the target too, or leave them out")
+        return
     if location.startswith(S3):
         if for_copy:
             raise UsageError("a bucket takes no dfs login", "choose its service with --profile or --endpoint-url")

@@ -40,6 +40,7 @@ async def prune(
     :param bucket: only in this one.
     :param force: also where that is most of a copy.
     """
+    setup, target = await setup.for_target(name, target)
     async with setup.folder_cluster() as client, open_location(await with_key_of(setup, client, name), target) as top:
         mirror = (await client.mirrors.find(name)).mirror
         await client.mirrors.move(mirror, 0, MirrorStep.REPORT)  # may this user run it?

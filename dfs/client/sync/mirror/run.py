@@ -15,6 +15,7 @@ from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, Precondi
 from dfs.client.folders import under
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
+from dfs.client.sync.mirror.catalog import owner_of
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.giving_way import GivingWay
 from dfs.client.sync.mirror.keys import with_key_of
@@ -83,6 +84,7 @@ class Runner:
         self._number = int.from_bytes(setup.runtime.entropy(8)) | 1
         self._pace = Pace(self._reactor, options)
         self._has_begun = self._renews = False
+        self._takes_over = options.take_over
         self._confirmed = 0  # the confirmation that the last round has seen
         self._announced = 0, ""  # the last round for which the state got a position of the source, and that position
         self._cluster = self._target = ""
@@ -119,6 +121,7 @@ class Runner:
             self._encrypts_since = mirror.added if setup.key else 0
             async with open_location(setup, self._options.target) as location:
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
+                self._takes_over = self._options.take_over or await self._may_take_over(client, location)
                 return await self._rounds(client, location)
         except (DFSError, CommandFailed) as error:
             with suppress(DFSError, CommandFailed):  # the source may be what is away
@@ -126,6 +129,21 @@ class Runner:
                 if mirror.runner == self._number or not self._options.once or self._is_usual_target(mirror):
                     await self._report(client, mirror, MirrorStep.REPORT, problem=cut_text(error.message))
             raise
+
+    async def _may_take_over(self, client: BaseClient, location: Location) -> bool:
+        """Whether a stored target still holds the copy that an admin has let this mirror take over.  The consent ends
+        with the first finished round, so that two clusters never take a target from each other without end.
+        """
+        stored = self._setup.stored
+        if stored is None or not stored.former_owner:
+            return False
+        found = await client.mirrors.find(self._options.name)
+        mirror = found.mirror
+        state = await location.load()
+        if state is None or state.is_promoted or mirror.position > found.details.edition:
+            return False
+        is_own = (state.cluster, state.folder, state.name) == (self._cluster, mirror.folder, mirror.name)
+        return owner_of(state) == stored.former_owner and not is_own
 
     def _is_usual_target(self, mirror: Mirror) -> bool:
         """Whether the mirror last ran to this target.  A single run to another one may be a typing error, which is no
@@ -217,7 +235,7 @@ class Runner:
         Load the mirror's state from the target.  None if the target has no state, or is taken over.  Raises
         CommandFailed if it is not this mirror's.
         """
-        if self._options.take_over and not self._has_begun:
+        if self._takes_over and not self._has_begun:
             return None
         if (state := await location.load()) is not None:
             check_owner(state, self._cluster, mirror, location)
@@ -333,7 +351,7 @@ class Runner:
         if state is None or state.added != mirror.added:
             new = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round, settings=settings)
             new = evolve(new, files=mirror.round_files, source=source, version=state.version if state else "")
-            new = evolve(new, is_inherited=state is not None or self._options.take_over)
+            new = evolve(new, is_inherited=state is not None or self._takes_over)
             await past.begin(location)
             return await location.save(new)
         is_covered = source == state.source or self._announced == (mirror.round, state.source)

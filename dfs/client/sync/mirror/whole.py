@@ -227,7 +227,7 @@ class MirrorRunner(Runner):
 
     async def _load_top(self, whole: Mirror, location: Location) -> State | None:
         """The state at the top of the target.  Raises CommandFailed unless it is this mirror's, or is taken over."""
-        if self._options.take_over and not self._has_begun:
+        if self._takes_over and not self._has_begun:
             with suppress(StateDamaged):
                 return await location.load()
             return None

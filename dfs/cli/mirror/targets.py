@@ -1,0 +1,144 @@
+"""The flags that name a mirror's stored target, and `dfs mirror change`, which changes it."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+
+from attrs import evolve
+
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
+from dfs.cli.commands.status import folder_title
+from dfs.cli.commands.user import read_secret_key
+from dfs.cli.errors import UsageError
+from dfs.cli.history import shared
+from dfs.cli.mirror.clusters import name_flag
+from dfs.cli.output import printable
+from dfs.client.admin.mirror_targets import MIN_RATE_LIMIT, Target
+from dfs.client.api import Client
+from dfs.client.errors import BadRequest
+from dfs.client.sync.options import S3
+from dfs.codec.text import pasted
+
+FIELDS = ("endpoint_url", "access_key", "region", "machine", "keep", "limit", "interval")
+"""The fields of a Target that have a flag of their name."""
+
+CHANGE_EXAMPLES = """examples:
+  dfs mirror change cloud --access-key KEY     a new key; it asks for the secret
+  dfs mirror change cloud --leave-out camera   copy this bucket no more
+  dfs mirror change cloud --limit 20Mbit"""
+
+
+def parse_bucket(text: str) -> str:
+    """Parse a bucket's name for argparse.  ``/`` becomes "", for the files outside buckets."""
+    return "" if text == "/" else shared.top(text)
+
+
+def parse_rate(text: str) -> int:
+    """Parse a rate such as 5MB or 40Mbit into bytes a second, for argparse."""
+    bits = re.fullmatch(r"(.*?[kmg]?)bit", text := text.removesuffix("/s"), re.IGNORECASE)
+    rate = flags.size(f"{bits[1]}B") // 8 if bits else flags.size(text)
+    if rate < MIN_RATE_LIMIT:
+        raise argparse.ArgumentTypeError(f"{text!r} is less than 10 kB a second; write it as in 5MB or 40Mbit")
+    return rate
+
+
+def _parse_limit(text: str) -> int:
+    return 0 if text == "off" else parse_rate(text)
+
+
+def _parse_address(text: str) -> str:
+    if text.startswith(S3):
+        return text
+    if text.startswith(("/", "./", "../")):
+        return os.path.abspath(text)
+    raise argparse.ArgumentTypeError(f"{text!r} is neither {S3}BUCKET/PREFIX nor a folder such as /mnt/usb")
+
+
+def target_flags(parser: Parser) -> None:
+    """Declare the flags of a stored target, and --leave-out."""
+    text = "do not copy this bucket, or with / the files outside buckets; can be repeated"
+    parser.add_argument("--leave-out", type=parse_bucket, action="append", default=[], metavar="BUCKET", help=text)
+
+    add = parser.add_argument_group("the target").add_argument
+    add("--to", type=_parse_address, metavar="TARGET", help=f"{S3}BUCKET/PREFIX, or a folder such as /mnt/usb")
+    add("--endpoint-url", metavar="URL", help="the S3 service (default: Amazon)")
+    add("--access-key", type=pasted, metavar="KEY", help="its access key; the secret is asked for, or read from stdin")
+    add("--region", help="its region, if it needs one")
+    add("--machine", metavar="NAME", help="the machine that has the folder (default: this one)")
+    add("--keep", type=flags.duration, metavar="TIME", help="how long the folder keeps replaced files (default: 30d)")
+    add("--limit", type=_parse_limit, metavar="RATE", help="copy at most so much a second: 5MB, 40Mbit or off")
+    add("--interval", type=flags.duration, metavar="TIME", help="between rounds (default: 30min while files change)")
+    add("--take-over", action="store_true", help="use a target that holds the copy of another mirror")
+
+
+def given_flags(options: argparse.Namespace) -> list[str]:
+    """The flags of a target that were given, besides --to."""
+    names = [name for name in FIELDS if getattr(options, name) is not None] + ["take_over"] * options.take_over
+    return [f"--{name.replace('_', '-')}" for name in names]
+
+
+def read_secret(options: argparse.Namespace) -> None:
+    """Read the secret of --access-key into ``options.secret_key``.  Raises UsageError."""
+    options.secret_key = "" if options.access_key is None else read_secret_key()
+    if options.access_key is not None and not options.secret_key:
+        raise UsageError("no secret key was read", "type it when asked, or give it on stdin with < FILE")
+
+
+def target_of(options: argparse.Namespace, former: Target) -> Target:
+    """Change a target by the flags that were given."""
+    given = {name: value for name in FIELDS if (value := getattr(options, name)) is not None}
+    return evolve(former, address=options.to or former.address, secret_key=options.secret_key, **given)
+
+
+async def check_buckets(client: Client, buckets: list[str]) -> None:
+    """Raises DFSError if one of these buckets does not exist, because a wrong name would leave nothing out."""
+    for bucket in filter(None, buckets):
+        await shared.known_folder(client, bucket)
+
+
+async def _change_target(client: Client, options: argparse.Namespace) -> tuple[str, ...]:
+    former = await client.mirrors.target(options.name)
+    if former is None and options.to is None:
+        raise BadRequest(f"the mirror {options.name} has no stored target", "give it one with --to")
+    if former is None or former.address.startswith(S3) != (options.to or former.address).startswith(S3):
+        former = Target(options.to)
+    return await client.mirrors.set_target(options.name, target_of(options, former), take_over=options.take_over)
+
+
+async def change(client: Client, options: argparse.Namespace) -> int:
+    name = options.name
+    await check_buckets(client, options.leave_out)
+    lines = []
+    if options.to or given_flags(options):
+        lines += [f"changed the target of the mirror {name}", *await _change_target(client, options)]
+    if options.leave_out or options.include:
+        await client.mirrors.leave_out(name, options.leave_out, include=options.include)
+    lines += [
+        f"{name} leaves out {folder_title(each)}; the target keeps what it has of it" for each in options.leave_out
+    ]
+    lines += [f"{name} copies {folder_title(each)}" for each in options.include]
+
+    left_out = (await client.mirrors.find(name)).details.left_out
+    return shared.report(options, "\n".join(map(printable, lines)), name=name, left_out=left_out)
+
+
+def _change_flags(parser: Parser) -> None:
+    parser.epilog = CHANGE_EXAMPLES
+    name_flag(parser)
+    target_flags(parser)
+    text = "copy a bucket again that was left out"
+    parser.add_argument("--include", type=parse_bucket, action="append", default=[], metavar="BUCKET", help=text)
+
+
+def _check_change(options: argparse.Namespace) -> None:
+    if not (options.to or given_flags(options) or options.leave_out or options.include):
+        raise UsageError("nothing is to be changed", "give a flag, such as --access-key or --leave-out")
+    if {*options.leave_out} & {*options.include}:
+        raise UsageError("--leave-out and --include name the same bucket", "choose one")
+    read_secret(options)
+
+
+CHANGE = Command(change, _change_flags, _check_change)
