@@ -9,7 +9,7 @@ spinning.py          an emulated spinning disk, with its knobs and counters
 spinning.c           the drive under it
 refill.py            how fast healing fills such a disk
 full_disks.py        `dfs serve` on small loop devices, and the ways to fill them
-slow_disks.py        `python -m bench.lab.slow_disks`: `dfs serve` on disks that stall or sleep
+slow_disks.py        `python -m bench.lab.slow_disks`: `dfs serve` on disks that stall, sleep or are slow
 engine.py            the base of tests on a real Docker engine
 kubernetes.py        `make kubernetes`: the chart on a real kubelet
 move.py              a real MinIO is moved into dfs on the same disks
@@ -18,7 +18,7 @@ test_disks.py        `make lab`: disks that are shut down, unmounted, read-only,
 test_full_disks.py   `make lab`: full disks never stop a cluster
 test_holes.py        `make lab`: removed records give their space back on full ext4, XFS and btrfs
 test_install.py      `make lab`: `dfs serve --install` under a real systemd, in a container
-test_slow_disks.py   `make lab`: stalls cause no election, and idle disks rest
+test_slow_disks.py   `make lab`: stalls cause no election, idle disks rest, and a slow disk is avoided
 test_spinning.py     `make lab`: the emulated disk itself
 test_stolen_disk.py  `make lab`: a search of the raw image of a plain and an encrypted disk
 

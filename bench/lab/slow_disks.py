@@ -1,8 +1,10 @@
-"""`dfs serve` on emulated spinning disks that stall or spin down.
+"""`dfs serve` on emulated spinning disks that stall, spin down or are slow.
 
     python -m bench.lab.slow_disks stalls [--minutes 10]    elections and failed requests under uploads
     python -m bench.lab.slow_disks idle [--minutes 10]      what each disk is asked while nobody uses the cluster
     python -m bench.lab.slow_disks flushes                  the most flushes that a PUT takes on any disk
+    python -m bench.lab.slow_disks slow [--disks 3]         small uploads beside a disk with syncs of 2 s, and the notice
+        [--machines 1] [--follower] [--length 4096]
 
 ``test_slow_disks`` has a short form of each.
 """
@@ -12,6 +14,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import time
 from typing import Any
 
 from attrs import evolve
@@ -22,8 +25,10 @@ from bench.lab.network import address
 from bench.lab.spinning import Counts
 from dfs.chunkserver.store import fork_evidence
 from dfs.gateway.notify.test.receiver import Receiver
+from dfs.metaserver.cluster.slow_disks import ALARM_AFTER
 from dfs.metaserver.config import MetaConfig
 from dfs.raft import compaction
+from dfs.runtime.local_cluster import disk_of
 from dfs.test.functional.served import Traffic
 from dfs.test.harness import pause
 
@@ -34,6 +39,10 @@ reserved ids back after two leases, and sync their tables."""
 LONG_INTERVAL = 43_200
 """Seconds.  A timer of this length does not fire during a measurement."""
 
+SLOW_FLUSH = 2.0
+NOTICED_AFTER = 30.0
+"""Seconds after which uploads must no longer wait for a slow disk."""
+
 
 class SlowDisksCase(LabCase):
     def boot(self, disks: int = 4, /, **settings: str) -> None:
@@ -42,9 +51,19 @@ class SlowDisksCase(LabCase):
         self.dir = str(self.spinning[0].path)
         words = [str(disk.path) for disk in self.spinning]
         self.running = self.serving(self.start(words, self.on(1), **settings))
-        self.until(lambda: len(self.seats()) == 3, "all members", 120)
+        self.until(lambda: len(self.seats()) == (3 if disks >= 3 else 1), "all members", 120)
         self.client = self.s3(f"http://{address(1)}:9000", send_timeout=40)
         self.term = self.status()["term"]
+
+    def add_machines(self, count: int, disks: int) -> None:
+        """Join further machines with so many disks each, and wait until the members are spread over them."""
+        for host in range(2, 2 + count):
+            theirs = [self.spinning_disk(f"host{host}-{number}") for number in range(1, disks + 1)]
+            self.spinning += theirs
+            words = [*(str(disk.path) for disk in theirs), "--join", self.dfs("invite").strip()]
+            self.serving(self.start(words, self.on(host)))
+        machines = min(3, 1 + count)
+        self.until(lambda: len({seat.rpartition("-")[0] for seat in self.seats()}) == machines, "spread members", 180)
 
     def boot_without_timers(self) -> None:
         """Start a cluster in which no periodic work flushes a disk.
@@ -111,6 +130,50 @@ class SlowDisksCase(LabCase):
             "dead disks": self.deaths(),
         }
 
+    def slow_down(self, is_leader: bool = True) -> str:
+        """Let each flush take SLOW_FLUSH on the disk of the leader, or of a follower.  Returns the disk's name."""
+        status = self.status()
+        leading = disk_of(status["leader"])
+        name = leading if is_leader else next(seat for seat in self.seats() if seat != leading)
+        path = next(disk["path"] for disk in status["health"]["disks"] if disk["server"] == name)
+        next(disk for disk in self.spinning if str(disk.path) == path).set(flush=SLOW_FLUSH)
+        return name
+
+    def upload_times(self, seconds: float, length: int) -> list[float]:
+        """Upload one file after the other for so long, and return the seconds of each.  The client never retries."""
+        times = []
+        end = time.monotonic() + seconds
+        while (began := time.monotonic()) < end:
+            self.client.put_object(Bucket="slow", Key=os.urandom(8).hex(), Body=os.urandom(length))
+            times.append(time.monotonic() - began)
+            pause(0.1)
+        return times
+
+    def beside_a_slow_disk(self, length: int, is_leader: bool) -> bool:
+        """Print the times of uploads without a slow disk and beside one, and the notice.
+
+        Returns whether 95 % of the uploads took at most twice as long as 95 % did before, and a notice came.
+        """
+        receiver = Receiver(self, address(CLIENT))  # type: ignore[no-untyped-call]
+        self.dfs("notify", "add", f"http://{receiver.address}/")
+        self.client.create_bucket(Bucket="slow")
+        self.upload_times(10.0, length)
+        usual = _print_times("without a slow disk", self.upload_times(30.0, length))
+
+        name = self.slow_down(is_leader)
+        began = time.monotonic()
+        _print_times(f"the first {NOTICED_AFTER:g} s", self.upload_times(NOTICED_AFTER, length))
+        beside = _print_times("afterwards", self.upload_times(ALARM_AFTER - NOTICED_AFTER, length))
+        print(f"95 % take {beside / usual:.2f} times as long; the leader is {self.status()['leader']}")
+
+        def notices() -> list[dict[str, Any]]:
+            return [body for _, _, body in receiver.calls if body["event"] == "began"]
+
+        self.until(lambda: any(each["kind"] == "slow-disk" for each in notices()), "the notice", 120)
+        for each in notices():
+            print(f"notice by {time.monotonic() - began:.0f} s: {each['message']}")
+        return beside <= 2 * usual and [each["subject"] for each in notices()] == [name]
+
     def flushes_of_put(self, length: int) -> int:
         """Return how many flushes one PUT costs on the disk that has the most.  Call :meth:`boot_without_timers` first.
 
@@ -140,16 +203,33 @@ class SlowDisksCase(LabCase):
         return [after - earlier for after, earlier in zip(self.counts(), before, strict=True)]
 
 
+def _print_times(title: str, times: list[float]) -> float:
+    """Print a line with the distribution of these times, and return the one that 95 % do not exceed."""
+    ascending = sorted(times)
+    median, high = (ascending[int(share * len(times))] for share in (0.5, 0.95))
+    figures = f"median {median * 1000:.0f} ms, 95 % {high * 1000:.0f} ms, longest {ascending[-1] * 1000:.0f} ms"
+    print(f"{title}: {len(times)} uploads, {figures}", flush=True)
+    return high
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("what", choices=("stalls", "idle", "flushes"))
+    parser.add_argument("what", choices=("stalls", "idle", "flushes", "slow"))
     parser.add_argument("--minutes", type=float, default=10.0)
+    parser.add_argument("--disks", type=int, default=3, help="slow: the disks of each machine")
+    parser.add_argument("--machines", type=int, choices=(1, 3), default=1, help="slow: the machines")
+    parser.add_argument("--follower", action="store_true", help="slow: the disk is not the leader's")
+    parser.add_argument("--length", type=int, default=4096, help="slow: the bytes of an upload")
     options, case = parser.parse_args(), SlowDisksCase()  # type: ignore[no-untyped-call]
     try:
         case.setUp()
         if options.what == "stalls":
             case.boot()
             print(json.dumps(case.under_stalls(60 * options.minutes)))
+        elif options.what == "slow":
+            case.boot(options.disks)
+            case.add_machines(options.machines - 1, options.disks)
+            print("right" if case.beside_a_slow_disk(options.length, not options.follower) else "WRONG")
         elif options.what == "flushes":
             case.boot_without_timers()
             for mebibytes in 2, 64:

@@ -29,7 +29,7 @@
 
 /* spinning.py has the same fields in the same order, and says what they mean.  Times are microseconds. */
 struct panel {
-    int64_t seek, rate, stall_every, next_stall, spin_up;
+    int64_t seek, rate, stall_every, next_stall, spin_up, flush;
     int64_t reads, read_seeks, writes, write_extents, flushes, bytes_read, bytes_written, busy, stalls, spin_ups;
 };
 
@@ -141,6 +141,7 @@ static void serve_flush(const struct fuse_in_header *request) {
         head = -1;
         extents = 0;
     }
+    if (panel->flush) pause_for(panel->flush);
     stall_if_due();
     panel->flushes++;
     answer(request, 0, NULL, 0);

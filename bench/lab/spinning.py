@@ -27,7 +27,7 @@ from bench.lab.disks import SIZE, LoopDisk, run
 from bench.lab.network import NotPermitted
 
 MICROSECONDS = 1_000_000
-KNOBS = ("seek", "rate", "stall_every", "next_stall", "spin_up")
+KNOBS = ("seek", "rate", "stall_every", "next_stall", "spin_up", "flush")
 
 
 @attrs.frozen
@@ -83,13 +83,15 @@ class SpinningDisk(LoopDisk):
         super().__init__(folder, name, cleanup, size, kind)
         self.set()
 
-    def set(self, seek: float = 0.010, rate: int = 180_000_000, stall_every: float = 0) -> None:
+    def set(self, seek: float = 0.010, rate: int = 180_000_000, stall_every: float = 0, flush: float = 0) -> None:
         """Set all knobs; those that are not given return to their defaults.
 
         :param rate: bytes a second, or 0 for no limit.
         :param stall_every: the mean time from one stall to the next, or 0.  A stall holds a flush for 2 to 8 s.
+        :param flush: seconds that every flush takes besides, and holds up the requests behind it.
         """
         self._panel.rate = rate
+        self._panel.flush = round(flush * MICROSECONDS)
         self._panel.seek = round(seek * MICROSECONDS)
         self._panel.stall_every = round(stall_every * MICROSECONDS)
 

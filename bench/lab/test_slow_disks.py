@@ -1,8 +1,9 @@
-"""Disks that stall or sleep, under `dfs serve`."""
+"""Disks that stall, sleep or are slow, under `dfs serve`."""
 
 from __future__ import annotations
 
 from bench.lab import slow_disks
+from dfs.runtime.local_cluster import disk_of
 
 
 class SlowDiskTests(slow_disks.SlowDisksCase):
@@ -13,6 +14,23 @@ class SlowDiskTests(slow_disks.SlowDisksCase):
         self.assertGreaterEqual(found.pop("stalls"), 3)
         self.assertGreater(found.pop("uploads"), 0)
         self.assertEqual(found, {"failed requests": 0, "elections": 0, "dead disks": 0})
+
+    def test_slow_disk(self) -> None:
+        """The leader's disk, one of three, begins to take 2 s for a flush.  Status calls it slow, and another leads.
+        Then an upload is acknowledged with two copies, and the third follows.
+        """
+        self.boot(3)
+        self.client.create_bucket(Bucket="slow")
+        name = self.slow_down()
+
+        def is_avoided() -> bool:
+            status = self.status()
+            slow = [disk["server"] for disk in status.get("health", {}).get("disks", ()) if disk["slow"]]
+            return slow == [name] and disk_of(status["leader"] or name) != name
+
+        self.until(is_avoided, "the slow disk", 120)
+        self.assertTrue(self.document("put", "-", "slow/file", data=b"content")["degraded"])
+        self.until(lambda: len(self.document("stat", "slow/file")["chunks"][0]["replicas"]) == 3, "the third copy", 120)
 
     def test_flushes(self) -> None:
         """A PUT takes few flushes on any disk.  The least of three counts, because some work is done only once.
