@@ -3,7 +3,7 @@
     python -m bench.lab.slow_disks stalls [--minutes 10]    elections and failed requests under uploads
     python -m bench.lab.slow_disks idle [--minutes 10]      what each disk is asked while nobody uses the cluster
     python -m bench.lab.slow_disks flushes                  the most flushes that a PUT takes on any disk
-    python -m bench.lab.slow_disks slow [--disks 3]         small uploads beside a disk with syncs of 2 s, and the notice
+    python -m bench.lab.slow_disks slow [--disks 3]         uploads beside a disk with syncs of 2 s, and the notice
         [--machines 1] [--follower] [--length 4096]
 
 ``test_slow_disks`` has a short form of each.

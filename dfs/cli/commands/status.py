@@ -215,7 +215,7 @@ def _disk_row(disk: Disk, layout: Layout, is_verbose: bool) -> dict[str, str]:
         space = "full"
     else:
         space = "nearly full" if disk.is_nearly_full else ""
-    notes = [CONDITIONS[disk.condition] or (space if disk.is_working else "")]
+    notes = [CONDITIONS[disk.condition] or (space if disk.is_working else ""), "slow" * disk.is_slow]
     if is_verbose:
         notes.append("metadata" * any(member.disk == disk.name for member in layout.members))
         notes.append("encrypted" * disk.is_encrypted)

@@ -144,7 +144,7 @@ async def upload(client: Client, options: argparse.Namespace, settings: Settings
     if result.resumed:
         print(f"  {format_size(result.resumed)} of it were stored already and not sent again")
     if result.degraded:
-        hint = "the missing copies are made once enough disks work and have free space; see `dfs status`"
+        hint = "the missing copies are made once enough disks work, keep up and have free space; see `dfs status`"
         print_error(0, f"{name} is degraded: it is stored, but with fewer copies than it should have", hint, False)
     if result.warning:
         print_error(0, result.warning, "", False)

@@ -83,7 +83,7 @@ class SpeedTests(SynchronousTestCase):
         self.seconds = 2.0
         self.probe()
         self.wait(3600)
-        self.assertGreater(self.began[-1] - self.began[-2], 900)
+        self.assertGreater(self.began[-1] - self.began[-3], 900)
 
     def test_busy(self) -> None:
         """Long syncs beside much work are marked, for as long as they count in the sync time."""

@@ -56,6 +56,16 @@ class ExpositionTests(SynchronousTestCase):
             self.assertEqual(found["dfs_chunk_server_state", *where, "alive"], 1)
             self.assertEqual(found["dfs_chunk_server_state", *where, "dead"], 0)
 
+    def test_sync_times(self) -> None:
+        """Each disk has its sync time in seconds, and is not slow."""
+        cluster = SimulatedCluster(World(1))
+        cluster.start()
+        cluster.run(cluster.wait_ready())
+        found = read(exposition(cluster.run(cluster.run(cluster.client().enter()).monitor.snapshot())))
+        for name in cluster.chunks:
+            self.assertTrue(0 < found["dfs_disk_sync_seconds", name] < 0.01)
+            self.assertEqual(found["dfs_disk_slow", name], 0)
+
     def test_age_of_the_count(self) -> None:
         """What is survived comes with the age of the count that it rests on, in seconds."""
         cluster = SimulatedCluster(World(1))

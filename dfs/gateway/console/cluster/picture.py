@@ -151,6 +151,8 @@ def _trouble(disk: Disk, layout: Layout, problem: ProblemKind | None) -> str:
         return trouble
     if problem is ProblemKind.FULL:
         return "nearly full" if disk.free else "full"
+    if disk.is_slow:
+        return "slow"
     return "alarm" if problem else ""
 
 

@@ -13,7 +13,7 @@ const COLUMNS = [
   ["Errors", ({ stats }) => stats && [figure(stats.errors), h("small", {}, `since ${DAYS.format(stats.since)}`)]],
   ["Damaged copies", ({ stats }) => stats && [figure(stats.damaged), stats.damaged > 0 && repairNote(stats)]],
   ["Last scrub ended", ({ stats }) => stats && (stats.scrub_ended ? date(stats.scrub_ended) : soft("not yet"))],
-  ["Sync time", ({ sync }) => sync && (sync.is_slow ? [h("b.warning", {}, sync.time), h("small", {}, "slow")] : sync.time)],
+  ["Sync time", ({ sync }) => sync && h(sync.is_slow ? "b.warning" : "span", {}, sync.time)],
 ];
 
 export function disksPage(root, signal) {
