@@ -5,6 +5,7 @@ scale                         those of doc/internals/scale.md
 sides, rounds                 the systems that are compared, and how they take turns
 events                        bucket notifications through kills, and what they cost small PUTs
 bad_line                      what a line that breaks costs a mirror and a restore
+encrypted_round               what encryption costs a mirror and a restore
 years                         what a large cluster costs over the years
 counts                        what an operation costs in calls, sends and syncs
 lab, chaos, upgrade           real clusters on bad links and disks, under random faults, and in an upgrade
