@@ -27,7 +27,7 @@ TIMEOUT = 1800.0
 
 
 def watch(pid: int, has_ended: Callable[[], bool]) -> tuple[float, float]:
-    """Wait for the end of some work.  Returns the CPU seconds and the peak memory in MiB of the process that does it."""
+    """Wait for the end of some work.  Returns the CPU seconds and the peak memory in MiB of its process."""
     cpu = peak = 0.0
     deadline = time.monotonic() + TIMEOUT
     while not has_ended():

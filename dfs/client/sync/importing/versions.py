@@ -483,7 +483,7 @@ def _spare_pieces(chunk: ChunkInfo) -> int:
     return alive - (chunk.stripe.scheme.data if chunk.stripe else 1)
 
 
-def _check_listed(download: Download, version: SourceVersion) -> None:
+def _check_listed(download: Reader, version: SourceVersion) -> None:
     if download.size != version.size or download.headers.get("etag", "").strip('"') != version.etag:
         raise Replaced("it was replaced during the run", "run the same command again")
 

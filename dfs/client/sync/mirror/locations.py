@@ -201,7 +201,11 @@ class BucketLocation:
 
     def listing(self) -> Listing:
         listing = self._layout().listing(self.inside)
-        return ((path, await self._plain(path, entry)) async for path, entry in listing) if self.encryption else listing
+        return self._plain_listing(listing) if self.encryption else listing
+
+    async def _plain_listing(self, listing: Listing) -> Listing:
+        async for path, entry in listing:
+            yield path, await self._plain(path, entry)
 
     async def _plain(self, path: str, entry: Entry) -> Entry:
         from dfs.client.sync.decryption import plain_entry
