@@ -73,6 +73,8 @@ DEFAULT_HISTORY_LEVEL = LEVEL_9  # buckets inherit a window of history and sched
 MESSAGE_LEVEL = LEVEL_9  # a gateway sends an admin's own message to the targets of notifications
 STORED_TARGET_LEVEL = LEVEL_9  # the tables keep a mirror's target and its left-out buckets; `dfs serve` runs it
 SITE_LEVEL = LEVEL_9  # the census counts the lost sites that are survived
+WITNESS_LEVEL = LEVEL_9  # `dfs serve` knows a witness by the name of its member, and leaves it its vote
+CROWDING_LEVEL = LEVEL_9  # the leader may put more shards on a machine than the policy says, if the others are full
 
 LEVEL = LEVEL_9
 """This program's feature level: no ``Since`` in its messages is higher."""

@@ -121,13 +121,18 @@ def disk_path(folder: str) -> str:
     return (path or "/") if name in (CHUNKS, METADATA) else folder
 
 
-def metadata_disk_name(machine: str, number: int) -> str:
-    return f"{machine}-ssd{number}"
+def metadata_disk_name(machine: str, number: int, is_of_witness: bool = False) -> str:
+    return f"{machine}-{'witness' if is_of_witness else 'ssd'}{number}"
 
 
 def is_metadata_disk(disk: str) -> bool:
-    """Whether a disk name belongs to `dfs serve --metadata`.  Such a disk has no chunk server."""
-    return disk.rpartition("-")[2].startswith("ssd")
+    """Whether a disk name belongs to `dfs serve --metadata` or `--witness`.  Such a disk has no chunk server."""
+    return disk.rpartition("-")[2].startswith(("ssd", "witness"))
+
+
+def is_witness(disk: str) -> bool:
+    """Whether a disk name belongs to `dfs serve --witness`: the metadata disk of a machine that stores no files."""
+    return disk.rpartition("-")[2].startswith("witness")
 
 
 def machine_of(disk: str) -> str:

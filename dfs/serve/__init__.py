@@ -30,7 +30,7 @@ frozen values; the other modules observe those values, and act on the result.
     member_addresses  where they are (pure)
     copies            which redundancy the cluster gets (pure)
     actions           carries the plan out
-    metadata_disk     `--metadata`: a disk with a member and no chunks
+    metadata_disk     `--metadata` and `--witness`: a disk with a member and no chunks
     labels            the reports that describe the disks to the cluster
     index_memory      the memory that the stored pieces need, and the warning before it runs out (pure)
     backups           has the metadata backed up when that is due

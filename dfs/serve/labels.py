@@ -41,13 +41,13 @@ TRY_CLONE = (
 
 def report(
     machine: Machine,
-    too_small: Mapping[str, str] = MappingProxyType({}),
+    unfit: Mapping[str, str] = MappingProxyType({}),
     kept: Collection[KeptFolder] = (),
     shortage: str = "",
 ) -> ReportDisks:
     """Build the report of this machine's present and absent disks, and of the folders that it does not use.
 
-    :param too_small: see MetadataDisks.
+    :param unfit: see MetadataDisks.
     :param shortage: see ReportDisks.
     """
     found = {record.name: disk.contents for disk, record in machine.in_use() if disk.contents and disk.is_present}
@@ -59,7 +59,7 @@ def report(
     unused = [
         *_unused_folders(machine, kept),
         *(_folder(each.path, f"{each.path} {KEPT}", is_set_aside=True) for each in doubtful),
-        *(_folder(path, f"{path} {why}") for path, why in too_small.items()),
+        *(_folder(path, f"{path} {why}") for path, why in unfit.items()),
         *_exposed_folders(machine),
         *(_folder(path, message) for path, message in _passed_over(machine)),
     ]

@@ -32,7 +32,7 @@ from dfs.runtime.address import NO_PORT, Address, parse_address
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, metadata_disk_name
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness, machine_of, metadata_disk_name
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import namesakes, network, unsafe_folders
 from dfs.serve.admission import Surroundings, objection, replaced_by
@@ -74,6 +74,7 @@ class ServeOptions:
     :ivar disk_keys: new disks are encrypted with these, and the cluster's key is sealed on all disks.
     :ivar store: the engine of the tables of a member that is restored.
     :ivar metadata: the folder of a metadata disk, or "".  It is not among the ``paths``.
+    :ivar is_witness: that folder is the one of --witness, and there are no ``paths``.
     :ivar peers: the hosts of all machines, this one too; see :mod:`dfs.serve.peers`.
     :ivar base: the real path of --from, or "".
     :ivar index_memory: see :mod:`dfs.serve.index_memory`.
@@ -87,6 +88,7 @@ class ServeOptions:
     disk_keys: DiskKeys | None = None
     store: str = AUTO
     metadata: str = ""
+    is_witness: bool = False
     peers: tuple[str, ...] = ()
     base: str = ""
     index_memory: int | None = None
@@ -498,7 +500,8 @@ class Machine:
 
     def _metadata_name(self) -> str:
         first = int(self._runtime.random.random() * len(SSD_NUMBERS))
-        names = (metadata_disk_name(self.name, number) for number in (*SSD_NUMBERS[first:], *SSD_NUMBERS))
+        numbers = (*SSD_NUMBERS[first:], *SSD_NUMBERS)
+        names = (metadata_disk_name(self.name, number, self.options.is_witness) for number in numbers)
         return next(name for name in names if name not in self.config.disks)
 
     def add_member(self, disk: Disk) -> None:
@@ -610,7 +613,8 @@ class Machine:
         if record.has_chunks and disk.path == self.options.metadata:
             self._log(f"{disk.path} is a data disk and stays one: give --metadata an empty folder")
         elif not record.has_chunks and disk.path != self.options.metadata:
-            self._log(f"{disk.path} is a metadata disk and gets no file data: name it with --metadata")
+            flag = "--witness" if is_witness(record.name) else "--metadata"
+            self._log(f"{disk.path} is a metadata disk and gets no file data: name it with {flag}")
         if seen.file_system.is_unsafe:
             self._log(f"{disk.path} {unsafe_folders.message(seen.path, seen.file_system, is_in_use=True)}")
         elif seen.file_system.risk is not None:

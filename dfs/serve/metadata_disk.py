@@ -2,6 +2,9 @@
 
 The list of chunk servers does not have such a disk.  Its own machine knows how it stands.  The others learn of it from
 the name of its member, and take it to stand as that machine's data disks do.
+
+The folder of `--witness` is such a disk on a machine without data disks.  The others take it to stand as its member
+does.  It gets a member by the ordinary rule that spreads the members over the machines (doc/adr/unequal-machines.md).
 """
 
 from __future__ import annotations
@@ -13,9 +16,10 @@ from attrs import evolve
 
 from dfs.client.health.capacity import tables_length
 from dfs.disk.watermarks import Fullness, watermarks_of
+from dfs.protocol.levels import WITNESS_LEVEL
 from dfs.protocol.messages import Members
 from dfs.runtime.address import parse_address
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness, machine_of
 from dfs.runtime.units import format_size
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
@@ -43,17 +47,28 @@ def _beside(host: str, disks: Collection[DiskView]) -> DiskView:
     )
 
 
+def why_no_vote(level: int, machines: int) -> str:
+    """Return why a witness must not get a member yet, as the end of a message that begins with its folder; or "".
+
+    :param level: the cluster's feature level.  An older `dfs serve` would remove the member.
+    :param machines: how many store files.  Beside only one, a witness would be one more thing that can stop it.
+    """
+    if level < WITNESS_LEVEL:
+        return "gets no vote until all machines are upgraded"
+    return "gets no vote until a second machine stores files" if machines < 2 else ""
+
+
 class MetadataDisks:
     """Tracks the disks of --metadata for the reconciler: their state, their free space, and how often they got a
     member.
 
-    :ivar too_small: by path, why a disk gets no member, as the end of a message that begins with the path.
+    :ivar unfit: by path, why a disk gets no member, as the end of a message that begins with the path.
     """
 
     def __init__(
         self, machine: Machine, seconds: Callable[[], float], dead_after: float, log: Callable[[str], None]
     ) -> None:
-        self.too_small: dict[str, str] = {}
+        self.unfit: dict[str, str] = {}
         self._machine = machine
         self._seconds = seconds
         self._dead_after = dead_after
@@ -77,10 +92,12 @@ class MetadataDisks:
                 host = parse_address(machine.config.members.get(member.name, member.address)).host
                 beside = [view for view in disks.values() if view.machine == host]
                 beside = beside or [view for other, view in disks.items() if machine_of(other) == machine_of(name)]
-                found[name] = _beside(host, beside)
+                found[name] = DiskView(host, member.alive) if is_witness(name) else _beside(host, beside)
 
         # Of its own metadata disks this machine knows more: first those that are absent, then those in use.
         here = _beside(machine.host, [view for view in disks.values() if view.machine == machine.host])
+        if any(map(is_witness, machine.config.disks)):
+            here = DiskView(machine.host)
         for name, known in machine.absent().items():
             if name in found:
                 is_given_up = known.is_replaced or not machine.is_named(known.path)
@@ -94,7 +111,7 @@ class MetadataDisks:
 
     def _may_add(self, name: str, disk: Disk) -> bool:
         is_begun = disk.record is not None and bool(disk.record.member)
-        return is_begun or (disk.path not in self.too_small and self._seconds() >= self._add_after.get(name, 0.0))
+        return is_begun or (disk.path not in self.unfit and self._seconds() >= self._add_after.get(name, 0.0))
 
     def note_new_member(self, name: str) -> None:
         """Note that a member was made on this disk, and lengthen the pause before it may get another."""
@@ -102,22 +119,26 @@ class MetadataDisks:
         self._add_after[name] = self._seconds() + pause
         self._adds[name] += 1
 
-    def check_free_space(self, files: int, pieces: int) -> None:
-        """Update :attr:`too_small` with the disks that lack the space for the tables.  A member would fill such a disk,
-        which may be the system's.
+    def check(self, files: int, pieces: int, no_vote: str) -> None:
+        """Update :attr:`unfit`.  A disk that lacks the space for the tables is unfit, because a member would fill it,
+        and it may be the system's.
+
+        :param no_vote: see :func:`why_no_vote`.
         """
-        former = self.too_small
-        self.too_small = {}
+        former = self.unfit
+        self.unfit = {}
         tables = tables_length(files, pieces)
-        for disk in self._own().values():
+        for name, disk in self._own().items():
             space = disk.contents.space if disk.contents and not disk.contents.has_metadata else None
             if not space:
                 continue
             needed = tables + watermarks_of(space.total, tables).uploads
             if space.writable < needed:
-                self.too_small[disk.path] = f"gets no metadata, because that needs {format_size(needed)} free there"
-                if disk.path not in former:
-                    self._log(f"{disk.path} {self.too_small[disk.path]}")
+                self.unfit[disk.path] = f"gets no metadata, because that needs {format_size(needed)} free there"
+            elif no_vote and is_witness(name):
+                self.unfit[disk.path] = no_vote
+            if disk.path in self.unfit and disk.path not in former:
+                self._log(f"{disk.path} {self.unfit[disk.path]}")
 
     @property
     def may_ask_to_lead(self) -> bool:

@@ -26,10 +26,11 @@ ANSWERS_AGAIN = "the cluster answers again"
 
 async def wait_for_disks(machine: Machine, log: Callable[[str], None]) -> None:
     """Wait until one of the folders holds a disk that can be used.  Raises CommandFailed."""
-    log(f"waiting for a disk of the cluster at {', '.join(machine.options.paths)}")
+    paths = machine.options.paths or machine.options.folders
+    log(f"waiting for a disk of the cluster at {', '.join(paths)}")
     while not await machine.find_disks():
         machine.log_troubles()
-        await machine.publish(labels.outage(machine, OutageCause.NO_DISK, machine.options.paths))
+        await machine.publish(labels.outage(machine, OutageCause.NO_DISK, paths))
         await machine.poll_once()
     await machine.publish(None)
 

@@ -18,7 +18,7 @@ from dfs.protocol.messages import Backups, Coding, Members, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness
 from dfs.serve.copies import is_too_strict, next_scheme
 from dfs.serve.members import Add, DiskView, MemberView, Promote, Remove, Step, next_step
 from dfs.serve.record import DiskRecord, KnownDisk
@@ -389,19 +389,19 @@ def _is_replaced(node: NodeInfo, seen: Observation) -> bool:
 
 def _release_metadata_disks(seen: Observation) -> Iterator[Action]:
     """Give up metadata disks on which the cluster has no member: forget the absent ones that are not expected back, and
-    retire the others with the machine's last data disk.
+    retire the others with the machine's last data disk.  A witness never had one, and stays.
     """
     with_member = {disk_of(member.name) for member in seen.members.members}
     own = [*seen.absent, *(disk.name for disk in seen.disks)]
-    has_data_disk = not all(map(is_metadata_disk, own))
+    is_needed = any(map(is_witness, own)) or not all(map(is_metadata_disk, own))
 
     for name, absent in seen.absent.items():
-        is_expected = has_data_disk and absent.is_named and not absent.known.is_replaced
+        is_expected = is_needed and absent.is_named and not absent.known.is_replaced
         if is_metadata_disk(name) and name not in with_member and not is_expected:
             yield ForgetDisk(name)
 
     for disk in seen.disks:
-        if not has_data_disk and disk.name not in with_member and not disk.record.member:
+        if not is_needed and disk.name not in with_member and not disk.record.member:
             yield RetireDisk(disk.path)
 
 
@@ -441,7 +441,17 @@ def _may_be_gone(node: NodeInfo, seen: Observation) -> bool:
 
 def _next_member_step(seen: Observation) -> Step:
     prepared = {disk.name for disk in seen.disks if disk.record.member and disk.record.member_epoch == seen.epoch}
-    return next_step(seen.disk_views, seen.member_views, seen.dead_after, prepared) or _hopeless_member(seen)
+    step = _unreached_witness(seen) or next_step(seen.disk_views, seen.member_views, seen.dead_after, prepared)
+    return step or _hopeless_member(seen)
+
+
+def _unreached_witness(seen: Observation) -> Remove | None:
+    """Remove the member of this witness if the leader does not reach it, so that it is made anew.  Its address may have
+    changed, which no chunk server beside it tells.
+    """
+    here = {disk.name for disk in seen.disks if is_witness(disk.name) and disk.is_present and not disk.has_problem}
+    silent = (member.name for member in seen.member_views if member.is_silent_beyond(seen.dead_after))
+    return next((Remove(name) for name in silent if disk_of(name) in here), None)
 
 
 def _hopeless_member(seen: Observation) -> Remove | None:
@@ -511,7 +521,7 @@ def _better_leader(seen: Observation) -> str | None:
         return None
     fast = {disk.name for disk in seen.disks if not disk.record.has_chunks and not disk.has_problem}
     able = (member.name for member in seen.members.members if member.voter and member.alive)
-    return next((name for name in able if disk_of(name) in fast), None)
+    return next((name for name in able if disk_of(name) in fast and not is_witness(disk_of(name))), None)
 
 
 def _pair(seen: Observation) -> frozenset[str]:

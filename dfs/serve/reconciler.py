@@ -37,7 +37,7 @@ from dfs.serve.index_memory import IndexMemory
 from dfs.serve.machine import Machine
 from dfs.serve.member_addresses import hint_from_leader, locate
 from dfs.serve.members import DiskView, MemberView
-from dfs.serve.metadata_disk import MetadataDisks
+from dfs.serve.metadata_disk import MetadataDisks, why_no_vote
 from dfs.serve.plan import (
     AbsentDisk,
     LocalDisk,
@@ -172,7 +172,7 @@ class Reconciler:
         await self.branches.remember()
         set_aside.discard_removed_members(machine, served)
 
-        seen = await self._observe(client, status)
+        seen = await self._observe(client, status, served.level)
         heard = (node for node in seen.listed if node.state not in SILENT_STATES and has_reported(node))
         self._servers.note_serving(node.name for node in heard)
         await self._report_disks(client, seen, served)
@@ -191,7 +191,7 @@ class Reconciler:
 
     # ---- observing
 
-    async def _observe(self, client: Client, status: ClusterStatus) -> Observation:
+    async def _observe(self, client: Client, status: ClusterStatus, level: int) -> Observation:
         listed = tuple(await client.operator.nodes())
         members = await client.membership.members()
         coding = await client.folders.coding()
@@ -200,7 +200,8 @@ class Reconciler:
             backups = await client.backups.state()
 
         machine = self._machine
-        self._metadata.check_free_space(status.files, sum(node.chunks for node in listed))
+        no_vote = why_no_vote(level, len({host_of(node.address) for node in listed}))
+        self._metadata.check(status.files, sum(node.chunks for node in listed), no_vote)
         disks = self._observe_disks(members)
         data_disks = data_disk_views(listed, disks, machine.host)
         disk_views = data_disks | self._metadata.views(data_disks, members)
@@ -300,7 +301,7 @@ class Reconciler:
         kept = set_aside.kept_folders(self._machine, served)
         own = (seen.nodes[disk.record.name] for disk in seen.disks if disk.record.name in seen.nodes)
         shortage = self._servers.shortage or self._index_memory.warning(self._machine.name, own)
-        report = labels.report(self._machine, self._metadata.too_small, kept, shortage)
+        report = labels.report(self._machine, self._metadata.unfit, kept, shortage)
         report = evolve(report, superseded=labels.superseded(self._machine, kept), unsafe=labels.unsafe(self._machine))
         if served.level >= FAILED_START_LEVEL:
             report = evolve(report, failed=labels.failed_starts(self._machine, self._servers))

@@ -169,6 +169,15 @@ def version_lines(layout: Layout) -> list[str]:
     return _labelled("version", lines) if len(lines) > 1 else []
 
 
+def witness_lines(layout: Layout) -> list[str]:
+    """Return a line for each witness.  It has no row in the table of the disks."""
+    lines = []
+    for each in layout.witnesses:
+        state = "votes, and stores no files" if each.is_voter else "is catching up"
+        lines.append(f"{layout.machine_name(each.host)} {state if each.is_up else 'does not answer'}")
+    return _labelled("witness", lines)
+
+
 def leader_line(document: dict[str, Any]) -> str:
     """Format the line that names the leader.  A leader that the others name, but that cannot be reached from here, is
     not shown as an election.
@@ -352,6 +361,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), 
     lines.append(f"repair  {repair(document)}")
     lines += [f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ())]
     lines += unprotected_lines(health)
+    lines += witness_lines(health.layout)
     lines += version_lines(health.layout)
     lines += _security_lines(document, is_verbose)
     lines += exposure_lines(document)

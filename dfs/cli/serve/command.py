@@ -49,7 +49,7 @@ from dfs.runtime.container import platform
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
-from dfs.runtime.local_cluster import KEY_FILE
+from dfs.runtime.local_cluster import KEY_FILE, is_witness
 from dfs.runtime.options import (
     DEAD_AFTER,
     DISK_KEY_FILE,
@@ -82,6 +82,7 @@ EXAMPLES = """examples:
   dfs serve /mnt/disk1 /mnt/disk2 /mnt/disk3 /mnt/disk4
   dfs serve --metadata /mnt/ssd /mnt/disk*        with the metadata on an SSD
   dfs serve --join INVITATION /mnt/a /mnt/b       on a further machine; `dfs invite` prints the invitation
+  dfs serve --join INVITATION --witness /srv/dfs  on a small third machine, which only votes
   sudo dfs serve --install /mnt/disk*             as a systemd service
   sudo dfs serve --install --gateway 8000         changes one setting of the service, and keeps the others
   sudo dfs serve --install --without gateway      removes that setting"""
@@ -224,6 +225,7 @@ def _flags(parser: Parser) -> None:
     parser.take_names("[flags] DISK [DISK ...]", EXAMPLES)
     add = parser.add_argument
     add("--metadata", metavar="DIR", type=_folder, help="a folder on an SSD, for metadata only (DFS_METADATA)")
+    add("--witness", metavar="DIR", type=_folder, help="in the place of disks: this machine votes, and stores no files")
     add("--address", metavar="IP", type=_ip, help="listen on this address only (DFS_ADDRESS; default: on all)")
     add(
         "--advertise",
@@ -336,6 +338,25 @@ def _check_joining(options: argparse.Namespace) -> None:
         raise UsageError("--peers goes with neither --join nor --install", "use `dfs invite` for such a machine")
 
 
+def _check_witness(options: argparse.Namespace) -> None:
+    """Raise UsageError for what does not go with --witness."""
+    if options.names or options.metadata:
+        raise UsageError("a witness has no disks and no --metadata", "name only the folder of --witness")
+    if options.peers or options.read_only:
+        raise UsageError("--witness goes with neither --peers nor --read-only", "")
+
+
+def _check_witness_folder(options: argparse.Namespace, machine: Machine, is_there: bool) -> None:
+    """Raise CommandFailed if --witness would found a cluster, or names a disk of another kind."""
+    if not options.witness:
+        return
+    if not (is_there or options.join or options.existing):
+        raise CommandFailed("a new witness needs --join", NO_INVITATION, 2)
+    if any(not is_witness(record.name) for _, record in machine.in_use()):
+        hint = "to make this machine a witness, `dfs retire` it, and join again with an empty folder"
+        raise CommandFailed(f"{options.witness} is a disk of a machine that stores files", hint, 2)
+
+
 def check_folders(paths: Collection[str]) -> None:
     """Raise UsageError for a word that cannot be the folder of a disk."""
     for path in paths:
@@ -351,7 +372,7 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("--from needs --recover or --read-only", "")
     if options.without and not options.install:
         raise UsageError("--without needs --install", "")
-    if not options.names and not options.install:  # a service that is installed has disks
+    if not (options.names or options.witness or options.install):  # a service that is installed has disks
         raise UsageError(*NO_DISK)
     check_folders(options.names)
     if options.dir:
@@ -375,6 +396,8 @@ def _check(options: argparse.Namespace) -> None:
     options.variables = _read_variables(options)
     if options.advertise and options.address and ip_address(options.address).is_loopback:
         raise UsageError(f"no other machine reaches --address {options.address}", "leave out --address or --advertise")
+    if options.witness:
+        _check_witness(options)
     if options.https == "off" and (options.cert or options.cert_key):
         raise UsageError("a certificate needs a port for HTTPS", "leave out --https off")
     options.cert = options.cert and os.path.abspath(options.cert)
@@ -397,7 +420,7 @@ def _before(options: argparse.Namespace) -> None:
     """Split into launcher and supervisor while there is neither a reactor nor a thread."""
     expect_sigterm(not (options.install or options.recover))  # these two have a task, which would be left undone
     if options.recover or options.read_only:
-        become_service_user(options.names)
+        become_service_user(options.names or [options.witness])
     with last_error.kept(options):
         _prepare(options)
 
@@ -532,7 +555,8 @@ def _serve_options(options: argparse.Namespace, settings: Settings) -> ServeOpti
         hints=tuple(map(str, parse_addresses(options.meta or ""))),
         disk_keys=options.disk_keys,
         store=settings[STORE],
-        metadata=options.metadata or "",
+        metadata=options.metadata or options.witness or "",
+        is_witness=bool(options.witness),
         base=os.path.realpath(options.base) if options.base else "",
     )
 
@@ -582,6 +606,7 @@ async def change_service(
 
     machine = Machine(_serve_options(options, settings), runtime, partial(_log, False))
     is_there = await machine.find_disks()
+    _check_witness_folder(options, machine, is_there)
     if is_there:  # or the unit that works would be restarted into the refusal
         await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
     # No warning is printed here, because the service prints its own.
@@ -598,7 +623,7 @@ def _options_of(service: Unit, parser: Parser) -> tuple[argparse.Namespace, Sett
     variables for dfs.  Blocks.  Raises UsageError, SettingError and CommandFailed.
     """
     arguments = service.arguments()
-    if not any(each.name == DISK for each in arguments):
+    if not any(each.name in (DISK, "witness") for each in arguments):
         raise UsageError(*NO_DISK)
     for name in [name for name in os.environ if name.startswith("MINIO_")]:
         del os.environ[name]
@@ -633,6 +658,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         log(note)
 
     is_there = await machine.find_disks()
+    _check_witness_folder(options, machine, is_there)
     if options.existing and not is_there and not options.join:
         await wait_for_disks(machine, log)
         is_there = True

@@ -37,7 +37,7 @@ from dfs.serve.machine import Machine
 KEPT_FLAGS = (
     "address", "gateway", "https", "console", "cert", "cert_key", "external_url", "name", "meta", "metadata",
     "processes", "gateway_processes", "domain", "website_domain", "minio_metrics", "trusted_proxy",
-    "advertise", "site",
+    "advertise", "site", "witness",
 )  # fmt: skip
 DONE = """{unit} runs as {user}, now and after each boot.
 Its warnings:  sudo journalctl -u dfs -f

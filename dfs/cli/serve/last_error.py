@@ -46,7 +46,8 @@ def _keep(options: argparse.Namespace, error: Exception) -> None:
     outage = ServeOutage(OutageCause.SERVE_ENDED.value, "", line, notes=labels.messages([note]))
 
     # Links are followed only if need be, because that may hang on a failing disk.
-    for cluster in _served_at(options.names) or _served_at([os.path.realpath(path) for path in options.names]):
+    paths = [options.witness] if options.witness else options.names
+    for cluster in _served_at(paths) or _served_at([os.path.realpath(path) for path in paths]):
         outage_file.leave(bytes.fromhex(cluster), outage)
 
 

@@ -31,7 +31,7 @@ from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.concurrency import pause
-from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA, disk_of, is_metadata_disk
+from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA, disk_of, is_metadata_disk, is_witness, machine_of
 from dfs.runtime.service_unit import service_user
 from dfs.runtime.units import format_size
 from dfs.serve import network
@@ -121,7 +121,11 @@ def _refuse_metadata_disk(word: str, members: Collection[Mapping[str, Any]]) -> 
     for each in members:
         name = disk_of(each["name"])
         folder = each["disk"]["folder"] if each["disk"] else ""
-        if is_metadata_disk(name) and (word == name or folder == os.path.join(os.path.abspath(word), METADATA)):
+        is_named = word == name or folder == os.path.join(os.path.abspath(word), METADATA)
+        if is_witness(name) and (is_named or word in (machine_of(name), parse_address(each["address"]).host)):
+            hint = f"stop `dfs serve` there, run `dfs meta remove --name {each['name']}`, and erase its folder"
+            raise CommandFailed(f"{word} is a witness, which has no data to move", hint, 2)
+        if is_metadata_disk(name) and is_named:
             hint = "start `dfs serve` without --metadata; for a service, `sudo dfs serve --install --without metadata`"
             raise CommandFailed(f"{word} holds only metadata", hint, 2)
 

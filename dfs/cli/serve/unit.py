@@ -284,7 +284,7 @@ class Unit:
 
     def _mounts(self) -> set[str]:
         """The mount units on the way to its disks, its certificate and its disk key."""
-        with_path = (DISK, "metadata", "cert", "cert-key", "disk-key-file")
+        with_path = (DISK, "metadata", "witness", "cert", "cert-key", "disk-key-file")
         paths = [str(each.value) for each in self.arguments() if each.name in with_path]
         paths += [value for name, value in self.environment().items() if subject_of(name) in with_path]
         return _mount_units(path for path in paths if path.startswith("/"))

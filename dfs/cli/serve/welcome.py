@@ -6,7 +6,7 @@ import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from dfs.cli.commands.status import advice_lines, problem_lines
+from dfs.cli.commands.status import advice_lines, problem_lines, witness_lines
 from dfs.cli.output import printable
 from dfs.client.health import Health, Tone, Verdict
 from dfs.client.health.capacity import fitting
@@ -60,6 +60,7 @@ def lines(
         f'keys     eval "$({dfs} login --s3)"',
         f"console  {console}  (`{dfs} console` signs you in)",
         f"room     {_capacity(health, scheme, dfs)}",
+        *witness_lines(health.layout),
         printable(safety(health, scheme)),
         *(line for problem in problems for line in problem_lines(problem, cluster)),
         *advice_lines(health, cluster),

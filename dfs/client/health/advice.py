@@ -357,6 +357,12 @@ def start_machine(host: str, layout: Layout) -> Advice:
     return Advice(f"Check that {layout.machine_name(host)} can be reached, and that {runs} there.", COUNTS_AGAIN)
 
 
+def regain_witness(member: Member, layout: Layout) -> tuple[Advice, ...]:
+    check = Advice(f"Check that {layout.machine_name(member.host)} can be reached, and that `dfs serve` runs there.")
+    remove = ("dfs", "meta", "remove", "--name", member.name)
+    return check, Advice("If it is lost, join another witness. Or go on without one.", commands=(remove,))
+
+
 def _start_again(servers: Sequence[Disk | Member], reason: str) -> Advice:
     """Advise to restart servers that `dfs serve` did not start."""
     how = "Use what started the servers: systemd, `twistd` or `dfs cluster up`."
@@ -820,7 +826,7 @@ def _faster_metadata(facts: Facts) -> list[Advice]:
     length = tables_length(facts.files, sum(disk.chunks for disk in layout.disks))
     leading = {member.disk for member in layout.members if member.name == facts.leader}
     spins = any(disk.is_rotational and disk.name in leading for disk in layout.disks)
-    has_metadata_disk = any(is_metadata_disk(member.disk) for member in layout.members)
+    has_metadata_disk = any(is_metadata_disk(each.disk) for each in layout.members if each not in layout.witnesses)
     if length < LARGE_TABLES or not spins or has_metadata_disk:
         return []
     reason = (

@@ -68,7 +68,7 @@ def _serve(line: ServeLine, purpose: str, reason: str, *flags: str) -> Advice:
     reason = joined(reason, BESIDE_SERVE)
     words = ["dfs", "serve", *flags, *line.disks]
     if line.metadata:
-        words += ["--metadata", line.metadata]
+        words += ["--metadata" if line.disks else "--witness", line.metadata]
     if line.disk_key_file:
         words += ["--disk-key-file", line.disk_key_file]
     if line.disk_key_file == UNKNOWN_KEY_FILE:

@@ -20,7 +20,7 @@ from dfs.protocol.messages import ChunkServerInfo, DiskInfo, DiskLabel, MemberIn
 from dfs.protocol.messages.health import DiskStats
 from dfs.protocol.values import NodeState
 from dfs.runtime.container import POD
-from dfs.runtime.local_cluster import disk_of, disk_path, is_metadata_disk, machine_of
+from dfs.runtime.local_cluster import disk_of, disk_path, is_metadata_disk, is_witness, machine_of
 
 MAX_NAMED = 3  # in one sentence
 
@@ -186,6 +186,11 @@ class Layout:
         """The sites of the disks that are not lost, and of the members.  "" stands for machines that name none."""
         return {disk.site for disk in self.disks if not disk.is_lost} | {member.site for member in self.members}
 
+    @property
+    def witnesses(self) -> list[Member]:
+        """The members of machines that only vote.  Those are not among the :attr:`machines`."""
+        return [member for member in self.members if is_witness(member.disk)]
+
     @cached_property
     def drives(self) -> Counter[Drive]:
         """How many of the disks that are not lost lie on each drive."""
@@ -284,6 +289,7 @@ class Layout:
     @cached_property
     def _unique_names(self) -> dict[str, str]:
         names = {host: min(names) for host in self.machines if len(names := self.machine_names(host)) == 1}
+        names = {each.host: machine_of(each.disk) for each in self.witnesses} | names
         counts = Counter(names.values())
         return {host: name for host, name in names.items() if counts[name] == 1}
 
@@ -315,6 +321,8 @@ class Layout:
     def member_name(self, member: Member) -> str:
         """A metadata server's name for messages.  Under `dfs serve` it is called by the disk that it lies on."""
         disk = next((disk for disk in self.disks if disk.name == member.disk), None)
+        if is_witness(member.disk):
+            return f"the witness {self.machine_name(member.host)}"
         if is_metadata_disk(member.disk):
             return f"{f'{member.path} on' if member.path else 'the SSD of'} {self.machine_name(member.host)}"
         return member.name if disk is None else self.disk_name(disk)

@@ -24,7 +24,7 @@ from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Alarm, Remedy, TrashCause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import is_metadata_disk
+from dfs.runtime.local_cluster import is_metadata_disk, is_witness
 from dfs.runtime.units import format_size
 
 OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METADATA_DAMAGED)
@@ -186,6 +186,9 @@ class _Finder:
         """
         disks = {disk.name for disk in self._layout.disks}
         for member in self._silent:
+            if is_witness(member.disk) and member.name not in self._facts.failed_starts:
+                yield self._witness(member)
+                continue
             is_disk_unknown = disks and member.disk and member.disk not in disks
             if is_disk_unknown and not is_metadata_disk(member.disk):
                 self._take(member.name, *OF_A_MEMBER)
@@ -206,6 +209,18 @@ class _Finder:
                 message = message or sentence_of(self._why_silent(member))
             todo = (mend or advice.start_members([member], self._layout),)
             yield Problem(kind, subject, Tone.DOUBT, summary, message, todo, (member.disk,) if member.disk else ())
+
+    def _witness(self, member: Member) -> Problem:
+        self._take(member.name, *OF_A_MEMBER)
+        self._take_gateways(member.host)
+        summary = f"The witness {self._layout.machine_name(member.host)} does not answer."
+        effect = "It stores no files. But without its vote, the loss of another machine may stop dfs."
+        todo = advice.regain_witness(member, self._layout)
+        return Problem(Kind.MEMBER, member.name, Tone.DOUBT, summary, effect, todo)
+
+    def _take_gateways(self, host: str) -> None:
+        for name in [name for kind, name in self._alarms if kind is Kind.GATEWAY and host_of(name) == host]:
+            self._take(name, Kind.GATEWAY)
 
     def _holds_other_state(self, member: Member) -> bool:
         """Whether the member's disk holds the other branch of a fork."""
@@ -234,8 +249,7 @@ class _Finder:
         for disk in disks:
             self._take(disk.name, Kind.DISK)
             self._take(f"{host}:{disk.path}", Kind.UNUSED_FOLDER)
-        for name in [name for kind, name in self._alarms if kind is Kind.GATEWAY and host_of(name) == host]:
-            self._take(name, Kind.GATEWAY)
+        self._take_gateways(host)
         names = tuple(disk.name for disk in disks)
         if self._take(host, Kind.SPLIT_BRAIN):
             summary = f"The machine {self._layout.machine_name(host)} runs a separate copy of this cluster."

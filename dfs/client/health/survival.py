@@ -68,7 +68,8 @@ def survival(facts: Facts) -> Survival | None:
     files = reduce(and_, stored) if stored else of_scheme(facts.scheme, layout)
 
     writable = [disk for disk in layout.disks if disk.is_working and disk.free]
-    uploads = _leaving(writable, facts.write_quorum) if len(writable) >= facts.write_quorum else files
+    needed = 1 if facts.safety and facts.safety.lowers_quorum else facts.write_quorum
+    uploads = _leaving(writable, needed) if len(writable) >= facts.write_quorum else files
     majority = sum(member.is_voter for member in layout.members) // 2 + 1
     without_pause = files & uploads & _leaving(_voters(layout), majority)
     return Survival(files, of_names(layout), without_pause, site_survival(facts, _voters(layout)))

@@ -14,6 +14,7 @@ from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.machines import is_invitation
 from dfs.protocol.security.ring import Ring
+from dfs.runtime.local_cluster import disk_of, machine_of
 
 MAX_NAME = 16
 
@@ -48,6 +49,7 @@ class MachineRequests:
             raise PermissionDenied("permission denied: this needs an invitation to a cluster of `dfs serve`")
         await services.database.propose(m.RevokeKeys(request.operation, peer.user, None, True), m.Done)
         taken = {services.roster.name(number).rpartition("-")[0] for number in services.roster.numbers()}
+        taken |= {machine_of(disk_of(member)) for member in services.members}  # a witness has no chunk server
         wished = request.name[:MAX_NAME]
         names = (f"{wished}{number if number > 1 else ''}" for number in count(1))
         name = next(each for each in names if each not in taken and each not in self._given)

@@ -21,6 +21,7 @@ from dfs.protocol.levels import SITE_LEVEL
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.raft.survivor import EPOCH
+from dfs.runtime.local_cluster import is_witness
 
 
 class SafetyRequests:
@@ -57,7 +58,8 @@ class SafetyRequests:
         entries = (roster.entry(number) for number in roster.numbers())
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
         _, former = leader.machine_reports.get(report.host, (0.0, None))
-        if own or report.failed or (former and former.failed):  # a server that never started is not in the roster
+        is_known = bool(own) or any(is_witness(label.name) for label in (*report.present, *report.absent))
+        if is_known or report.failed or (former and former.failed):  # a server that never started is not in the roster
             leader.machine_reports[report.host] = self._services.seconds(), report
         _give_up_missing(leader, report)
         known = await self._database.read_stale(queries.labels)

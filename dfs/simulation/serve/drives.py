@@ -63,15 +63,16 @@ class Drive:
     :ivar on_append: is called in the course of each append to a segment.
     """
 
-    def __init__(self, name: str, host: SimulatedHost) -> None:
+    def __init__(self, name: str, host: SimulatedHost, capacity: int = CAPACITY) -> None:
         self.name = name
+        self.capacity = capacity
         self.on_erasure: Callable[[], None] = lambda: None
         self.on_append: Callable[[], None] = lambda: None
         self._now = host.wall_time
         self.files = self._format()
 
     def _format(self) -> SimulatedDisk:
-        files = _WatchedDisk(CAPACITY, self._now)
+        files = _WatchedDisk(self.capacity, self._now)
         files.on_erasure = lambda: self.on_erasure()
         files.on_append = lambda: self.on_append()
         files.make_folders(ROOT)

@@ -20,7 +20,7 @@ from dfs.serve.peers import Peers
 from dfs.serve.reconciler import Reconciler, View
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
-from dfs.simulation.serve.drives import Drive, DriveThreads, SimulatedSystem
+from dfs.simulation.serve.drives import CAPACITY, Drive, DriveThreads, SimulatedSystem
 from dfs.simulation.serve.launcher import DEAD_AFTER, SimulatedLauncher
 from dfs.simulation.world.host import World
 
@@ -31,6 +31,8 @@ class ServedMachine:
 
     :ivar drives: that belong at each mount point, mounted or not.  All these paths are named at a start.
     :ivar metadata: that one of the paths which is named with --metadata, or "".
+    :ivar is_witness: that path is the only one, and is named with --witness.
+    :ivar capacity: of each new drive.
     :ivar leaves_out: a start does not name that path at all.
     :ivar peers: the hosts of --peers, who share the ``secret``.
     :ivar hints: the addresses of --meta.
@@ -51,6 +53,8 @@ class ServedMachine:
         self.launcher = SimulatedLauncher(self.host, self.system)
         self.drives: dict[str, Drive] = {}
         self.metadata = ""
+        self.is_witness = False
+        self.capacity = CAPACITY
         self.leaves_out = False
         self.peers: tuple[str, ...] = ()
         self.hints: tuple[str, ...] = ()
@@ -80,7 +84,7 @@ class ServedMachine:
         """Mount an empty drive at this path, or at a new one.  Returns the path."""
         self._made += 1
         path = path or f"/mnt/{self._made}"
-        self.drives[path] = Drive(f"{self.name} drive {self._made}", self.host)
+        self.drives[path] = Drive(f"{self.name} drive {self._made}", self.host, self.capacity)
         self.mount(path)
         return path
 
@@ -146,6 +150,7 @@ class ServedMachine:
             paths, name=self.name, hints=self.hints, store="memory", metadata=metadata, peers=self.peers, base=base
         )
         options = evolve(options, index_memory=self.index_memory, site=self.site, advertise=self.advertise)
+        options = evolve(options, is_witness=self.is_witness)
         self._messages_before_start = len(self.messages)
         runtime = evolve(self.host.runtime, threads=DriveThreads(self.host.runtime.threads, self.system))
         self.state = state = Machine(options, runtime, self._log, self.system)

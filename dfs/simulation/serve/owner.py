@@ -32,7 +32,7 @@ from dfs.serve.record import DiskRecord
 from dfs.serve.recovery.restore import NOT_FINISHED
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
-from dfs.simulation.serve.drives import ROOT, Drive
+from dfs.simulation.serve.drives import CAPACITY, ROOT, Drive
 from dfs.simulation.serve.holdings import noted_changes, record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.ledger import Ledger
@@ -379,9 +379,9 @@ class Owner:
         if advice is not None and advice[1] in machine.drives:
             self.ledger.check_advice_to_erase(machine.drives[advice[1]])
 
-    async def add_machine(self, disks: int, has_ssd: bool = False) -> None:
+    async def add_machine(self, disks: int, has_ssd: bool = False, capacity: int = CAPACITY) -> None:
         """Start a new machine with empty disks.  The first founds the cluster, and later ones join by invitation.
-        Raises DFSError.
+        One without disks is a witness.  Raises DFSError.
         """
         invitation = None
         if self.machines:
@@ -391,9 +391,11 @@ class Owner:
         machine.site = next(self.sites, "")
         if self.has_vpn:
             machine.move_behind_vpn()
+        machine.capacity = capacity
+        machine.is_witness = not disks
         for _ in range(disks):
             machine.plug()
-        machine.metadata = machine.plug() if has_ssd else ""
+        machine.metadata = machine.plug() if has_ssd or machine.is_witness else ""
 
         self._joining.append(machine)
         machine.start(is_new=True, invitation=invitation)
