@@ -48,6 +48,8 @@ MAX_PARITY = 4
 DEFAULT_COPIES = 3
 SHARD_LABEL_OVERHEAD = 1024  # bytes that the label of a shard may need besides the file's name
 PACKING_EFFICIENCY = 0.95  # placement is a draw, and reaches from 86 to 100 % of what perfect packing would
+SMALLER = 0.8  # a disk that holds at most this part of what another one holds is a smaller one
+NO_LESS = 0.9  # a cluster that holds this part of what it held before holds no less, within the error of the estimate
 LARGE_CODED_CHUNK = 32 << 20  # see doc/adr/large-chunks.md
 
 
@@ -127,7 +129,8 @@ class Scheme:
 class Policy:
     """The redundancy that is set for a folder.
 
-    :ivar per_machine: a chunk is only converted if no machine gets more of its pieces than this.
+    :ivar per_machine: a chunk is only converted if no machine gets more of its pieces than this.  See also
+        :func:`limit_with_space`.
     :ivar automatic: `dfs serve` chose it, and may choose again when the cluster grows.
     """
 
@@ -284,6 +287,49 @@ def safe_scheme(machines: Sequence[int]) -> Scheme:
     return copies if is_weaker(best, copies, machines) else best
 
 
+def affordable_scheme(sizes: Sequence[Sequence[int]]) -> Scheme:
+    """The :func:`safe_scheme`, unless the cluster would hold less with it than without its smaller machines.
+
+    The machines count as if they had joined from the largest to the smallest.  Each changes the scheme only if the
+    cluster holds no less afterwards.  But a second copy is always worth its space.
+
+    :param sizes: the bytes of each disk of each machine.
+    """
+    ordered = sorted(sizes, key=sum, reverse=True)
+    chosen = safe_scheme([len(ordered[0])])
+    for count in range(2, len(ordered) + 1):
+        better = safe_scheme([len(disks) for disks in ordered[:count]])
+        held = capacity_for(chosen, ordered[: count - 1], chosen.pieces)
+        if capacity_for(better, ordered[:count], better.pieces) >= NO_LESS * held:
+            chosen = better
+        elif not chosen.parity:
+            chosen = Scheme.copies(2)
+    return chosen
+
+
+def are_outgrown(full: Collection[int], others: Collection[int]) -> bool:
+    """Whether some disks are full only because they are small, or because other programs use them.  Space that is freed
+    there would be taken again at once, so dfs goes on without them.
+
+    Disks of one size fill together, and are never outgrown.  A single other disk, which can take only one copy, must be
+    larger than all the full ones together.
+
+    :param full: the bytes that each of them holds when it is full.  ``others`` is the same for the disks with space.
+    """
+    if not full or not others:
+        return False
+    return (sum(full) if len(others) == 1 else max(full)) <= SMALLER * max(others)
+
+
+def limit_with_space(policy: Policy, machines: Sequence[int]) -> int:
+    """The most pieces of a chunk that one machine may get now.  That is more than the policy says only if the disks
+    with free space are enough for the scheme, but not within its limit.
+
+    :param machines: the number of disks on each that are not known to be full.
+    """
+    return max(policy.per_machine, crowding(policy.scheme, machines) or 0)
+
+
 def is_weaker(scheme: Scheme, other: Scheme, machines: Sequence[int]) -> bool:
     """Whether ``scheme`` survives fewer lost disks or machines than ``other``."""
     return scheme.parity < other.parity or machines_survived(scheme, machines) < machines_survived(other, machines)
@@ -304,14 +350,17 @@ def policy_for(scheme: Scheme, machines: Sequence[int], automatic: bool = False)
     return Policy(scheme, max(per_machine, scheme.parity), automatic)
 
 
-def capacity_for(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
+def capacity_for(scheme: Scheme, free: Sequence[Sequence[int]], per_machine: int | None = None) -> int:
     """The bytes of large files that fit, given the free bytes of each disk of each machine.
 
-    No disk takes two pieces of a chunk, and no machine more shards than :func:`policy_for` allows.  So a disk that is
-    much larger than the others cannot be filled."""
-    if (per_machine := crowding(scheme, [len(disks) for disks in free])) is None:
+    No disk takes two pieces of a chunk, so a disk that is much larger than the others cannot be filled.
+
+    :param per_machine: the most pieces on one machine.  By default, shards have the limit of :func:`policy_for`.
+    """
+    if (least := crowding(scheme, [len(disks) for disks in free])) is None:
         return 0
-    per_machine = max(per_machine, scheme.parity) if scheme.is_coded else scheme.pieces
+    usual = max(least, scheme.parity) if scheme.is_coded else scheme.pieces
+    limit = usual if per_machine is None else per_machine
     machines = [(disks, [0, *accumulate(disks)]) for disks in map(sorted, free)]
 
     def is_too_much(each: int) -> bool:
@@ -319,7 +368,7 @@ def capacity_for(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
         taken = 0
         for disks, sums in machines:
             smaller = bisect_left(disks, each)
-            taken += min(per_machine * each, sums[smaller] + each * (len(disks) - smaller))
+            taken += min(limit * each, sums[smaller] + each * (len(disks) - smaller))
         return taken < scheme.pieces * each
 
     best = bisect_left(range(sum(map(sum, free)) // scheme.pieces + 1), True, key=is_too_much) - 1
@@ -328,7 +377,7 @@ def capacity_for(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
 
 def current_capacity(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]]) -> int:
     """The bytes of files that still fit, as users are shown them.  New files get copies while the disks are too few for
-    the scheme.
+    the scheme.  A machine takes any number of pieces once the others are full.
 
     :param disks: machine, device and free bytes of each working disk.  Disks on one device share their free bytes.
     """
@@ -338,7 +387,7 @@ def current_capacity(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]
         machines.setdefault(machine, []).append(free // sharing[machine, device])
     if len(disks) < scheme.pieces:
         scheme = Scheme.copies(max(1, min(scheme.written_copies, len(disks))))
-    return capacity_for(scheme, list(machines.values()))
+    return capacity_for(scheme, list(machines.values()), scheme.pieces)
 
 
 def does_not_fit(scheme: Scheme, excess: int) -> BadRequest:

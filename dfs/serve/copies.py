@@ -4,11 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, crowding, is_weaker, policy_for, safe_scheme
+from dfs.protocol.redundancy import (
+    DEFAULT_COPIES,
+    Policy,
+    Scheme,
+    crowding,
+    is_weaker,
+    machines_survived,
+    policy_for,
+    safe_scheme,
+)
 
 
 def next_scheme(
-    policy: Policy | None, machines: Sequence[int], is_empty: bool, is_whole: bool, sites: Sequence[int] = ()
+    policy: Policy | None,
+    machines: Sequence[int],
+    is_empty: bool,
+    is_whole: bool,
+    sites: Sequence[int] = (),
+    affordable: Scheme | None = None,
 ) -> Scheme | None:
     """Return the default scheme to set now, or None for no change.  A new scheme never survives less than the present
     one.
@@ -21,6 +35,7 @@ def next_scheme(
     :param is_empty: nothing is stored yet.
     :param is_whole: no disk is missing.
     :param sites: the number of disks in service at each.
+    :param affordable: see :func:`dfs.protocol.redundancy.affordable_scheme`.  None if all machines are large enough.
     """
     if not machines:
         return None
@@ -30,6 +45,10 @@ def next_scheme(
         return is_weaker(one, other, machines) or (len(sites) > 1 and is_weaker(one, other, sites))
 
     safe = copies if survives_less(safe_scheme(machines), copies) else safe_scheme(machines)
+    if affordable is not None and affordable != safe_scheme(machines):  # a small machine could not take its share
+        safe = affordable
+        copies = Scheme.copies(min(safe.written_copies, DEFAULT_COPIES))
+
     if policy is None:
         if is_empty:
             return safe
@@ -44,7 +63,8 @@ def next_scheme(
     may_change_scheme = is_empty or not scheme.is_coded
     if may_change_scheme and survives_less(scheme, copies):
         better = safe if scheme.is_coded else copies
-        return None if survives_less(better, scheme) else better
+        if better != scheme:
+            return None if survives_less(better, scheme) else better
 
     # The scheme stays.  It is set again if its limit for a machine must be raised, or can be lowered.
     if is_whole and is_too_strict(policy, machines):
@@ -52,6 +72,18 @@ def next_scheme(
     fits = crowding(scheme, machines) is not None
     can_spread_further = fits and policy_for(scheme, machines).per_machine < policy.per_machine
     return scheme if can_spread_further else None
+
+
+def scheme_for_witness(policy: Policy | None, machines: Sequence[int]) -> Scheme | None:
+    """Return a scheme that survives the loss of a machine, if the present one does not and no person has chosen it.
+
+    A witness is there to let dfs go on without either machine, which is of no use if the files cannot be read then.  So
+    here a code changes although files are stored.
+    """
+    if policy is None or not policy.automatic or len(machines) < 2 or machines_survived(policy.scheme, machines):
+        return None
+    safe = safe_scheme(machines)
+    return None if is_weaker(safe, policy.scheme, machines) else safe
 
 
 def is_too_strict(policy: Policy, machines: Sequence[int]) -> bool:

@@ -15,11 +15,11 @@ from collections.abc import Iterator, Mapping
 from attrs import frozen
 
 from dfs.protocol.messages import Backups, Coding, Members, NodeInfo
-from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme
+from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, affordable_scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness
-from dfs.serve.copies import is_too_strict, next_scheme
+from dfs.serve.copies import is_too_strict, next_scheme, scheme_for_witness
 from dfs.serve.members import Add, DiskView, MemberView, Promote, Remove, Step, next_step
 from dfs.serve.record import DiskRecord, KnownDisk
 
@@ -423,8 +423,24 @@ def _choose_schemes(seen: Observation, backups: Backups) -> Iterator[Action]:
     is_empty = not backups.has_files
     policy = seen.default_policy
     sites = Counter(node.rack for node in nodes if node.state is NodeState.ALIVE)
-    if (scheme := next_scheme(policy, machines, is_empty, is_whole, [*sites.values()])) is not None:
+    sizes = _sizes(seen)
+    if len(sizes) > 1 and not all(map(all, sizes)):  # some disks have not reported to this leader yet
+        return
+    affordable = affordable_scheme(sizes) if len(sizes) > 1 else None
+    scheme = next_scheme(policy, machines, is_empty, is_whole, [*sites.values()], affordable)
+    if is_whole and any(is_witness(disk_of(member.name)) for member in seen.members.members):
+        scheme = scheme_for_witness(policy, machines) or scheme
+    if scheme is not None:
         yield SetDefaultScheme(scheme, policy.scheme if policy else None)
+
+
+def _sizes(seen: Observation) -> list[list[int]]:
+    """The bytes of each disk in service, for each machine."""
+    by_host: dict[str, list[int]] = {}
+    for node in seen.listed:
+        if node.state is NodeState.ALIVE:
+            by_host.setdefault(host_of(node.address), []).append(node.total)
+    return list(by_host.values())
 
 
 def _may_be_gone(node: NodeInfo, seen: Observation) -> bool:

@@ -21,7 +21,9 @@ from dfs.client.admin.status import best_view, disk_state, look
 from dfs.client.errors import Unavailable
 from dfs.client.health import Advice, Health, Problem, Tone
 from dfs.client.health.advice import START_SERVE, is_mended_with, needs_owner
+from dfs.client.health.answer import Capacity
 from dfs.client.health.assessment import assess, unreachable
+from dfs.client.health.capacity import room_sentences
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, repair_need, rounded
 from dfs.disk.probe import DiskState
@@ -357,7 +359,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), 
 
     lines += ["", _files_line(health)]
     if line := stored(health, document):
-        lines += _labelled("stored", [line])
+        lines += _labelled("stored", [line, *filter(None, [room_sentences(health.room) if health.room else ""])])
     lines.append(f"repair  {repair(document)}")
     lines += [f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ())]
     lines += unprotected_lines(health)
@@ -376,6 +378,17 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), 
     return "\n".join(lines)
 
 
+def _room_document(capacity: Capacity) -> dict[str, Any]:
+    return {
+        "bytes": capacity.fits,
+        "scheme": capacity.written.word,
+        "full_in": capacity.full_in,
+        "bytes_in_all": capacity.fits_in_all,
+        "machine_safe_bytes": capacity.machine_safe,
+        "machine_safe_for": capacity.machine_safe_for,
+    }
+
+
 def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, Any]:
     """The field ``health`` of ``--json``."""
 
@@ -391,7 +404,7 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
         "can_read": health.can_read,
         "can_upload": health.can_upload,
         "survives": health.survives and asdict(health.survives) | {"counted_ago": health.counted_ago},
-        "room": capacity and {"bytes": capacity.fits, "scheme": capacity.written.word, "full_in": capacity.full_in},
+        "room": capacity and _room_document(capacity),
         "space": health.space and {holder: getattr(health.space, holder) for holder in HOLDERS},
         "metadata_backup": health.backups and backup_document(health.backups),
         "no_backup": health.unprotected and unprotected_document(health.unprotected),

@@ -166,5 +166,6 @@ class Announcer:
         else:
             cluster = [] if self._is_default else ["--dir", machine.in_use()[0][0].path]
             is_inner = not gateway_addresses.external_url and has_private_network()
+            health = welcome.for_small_machine(health, machine.shown_host)
             print("\n".join(welcome.lines(urls, cluster, health, scheme, is_inner)))
         sys.stdout.flush()

@@ -6,10 +6,13 @@ import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
+from attrs import evolve
+
 from dfs.cli.commands.status import advice_lines, problem_lines, witness_lines
 from dfs.cli.output import printable
 from dfs.client.health import Health, Tone, Verdict
-from dfs.client.health.capacity import fitting
+from dfs.client.health.advice import use_small_machine
+from dfs.client.health.capacity import fitting, room_sentences, small_machines
 from dfs.client.health.layout import Layout
 from dfs.client.health.words import count, joined, scheme_name, sentence_of
 from dfs.protocol.messages import ProblemKind
@@ -35,7 +38,19 @@ def document(urls: Sequence[str], disks: Mapping[str, str], health: Health, sche
     """
     room = health.room.fits if health.room else 0
     survives = safety(health, scheme)
-    return {"urls": list(urls), "disks": dict(disks), "scheme": str(scheme), "room": room, "survives": survives}
+    found = {"urls": list(urls), "disks": dict(disks), "scheme": str(scheme), "room": room, "survives": survives}
+    return found | {"machine_safe_room": health.room.machine_safe if health.room else None}
+
+
+def for_small_machine(health: Health, host: str) -> Health:
+    """Return the Health with the advice for this machine, if it has far less space than the others.  Status
+    gives that only while the machine limits the cluster.
+    """
+    if health.room is None or host not in small_machines(health.layout):
+        return health
+    step = use_small_machine(host, health.layout, health.room)
+    is_said = step in health.advice or any(step in problem.advice for problem in health.problems)
+    return health if is_said else evolve(health, advice=(step, *health.advice))
 
 
 def lines(
@@ -60,6 +75,7 @@ def lines(
         f'keys     eval "$({dfs} login --s3)"',
         f"console  {console}  (`{dfs} console` signs you in)",
         f"room     {_capacity(health, scheme, dfs)}",
+        *([f"         {more}"] if health.room and (more := room_sentences(health.room)) else []),
         *witness_lines(health.layout),
         printable(safety(health, scheme)),
         *(line for problem in problems for line in problem_lines(problem, cluster)),

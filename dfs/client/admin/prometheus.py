@@ -139,6 +139,9 @@ def _health(health: Health) -> Iterable[Family]:
         yield one("writable", "Whether a new file is taken.", health.can_upload)
     if health.room is not None:
         yield one("room_bytes", "Bytes of files that still fit with the default redundancy.", health.room.fits)
+        yield one("room_in_all_bytes", "The same, also with fewer copies.", health.room.fits_in_all)
+        if (safe := health.room.machine_safe) is not None:
+            yield one("room_machine_safe_bytes", "How many of those would survive the loss of a machine.", safe)
     if (found := health.survives) is not None:
         kinds = {"files": found.files, "names": found.names, "service": found.without_pause}
         disks = tuple(({"by": by}, losses.disks) for by, losses in kinds.items())

@@ -17,8 +17,8 @@ from posixpath import dirname
 from attrs import evolve
 
 from dfs.client.health import commands
-from dfs.client.health.answer import Advice, Problem
-from dfs.client.health.capacity import fitting, tables_length
+from dfs.client.health.answer import Advice, Capacity, Problem
+from dfs.client.health.capacity import fitting, machine_sizes, small_machines, tables_length
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
 from dfs.client.health.mirror_targets import address_of
@@ -218,6 +218,32 @@ def make_free_space(facts: Facts) -> tuple[Advice, ...]:
         return add, Advice(f"Or move or remove {what}", HANDS_OFF)
 
     return add, Advice("Or delete files. This shows the largest folders.", HANDS_OFF, (("dfs", "du"),))
+
+
+def use_small_machine(host: str, layout: Layout, capacity: Capacity) -> Advice:
+    """Say what a machine with far less space gives, and what would be a better use of it."""
+    sizes = machine_sizes(layout)
+    largest = max(sizes, key=sizes.__getitem__)
+    name = layout.machine_name(host)
+    text = f"{name} has only {format_size(sizes[host])} for files, and {layout.machine_name(largest)} has "
+    text += f"{format_size(sizes[largest])}."
+    figures = ""
+    if safe := capacity.machine_safe:
+        figures = f"About {format_size(capacity.fits_in_all)} more fit in all, and {format_size(safe)} of that can "
+        figures += "survive the loss of a machine."
+
+    use = "as a mirror, which is a backup, or with `dfs serve --witness` once there are two large machines"
+    if len(sizes) - len(small_machines(layout)) == 2:
+        use = "with `dfs serve --witness`, which votes and stores no files, or as a mirror, which is a backup"
+    better = f"It may serve you better {use}. `dfs manual grow a-smaller-machine` has the steps."
+    return Advice(text, joined(figures, better), link=GROWTH_PAGE)
+
+
+def use_small_machines(layout: Layout, capacity: Capacity) -> list[Advice]:
+    """The advice about the machines with far less space, if they limit how much of the free space is safe."""
+    is_limited = 2 * min(capacity.fits, capacity.machine_safe or 0) < capacity.fits_in_all
+    hosts = small_machines(layout) if is_limited and layout.starter is Starter.SERVE else []
+    return [use_small_machine(host, layout, capacity) for host in hosts[:MAX_NAMED]]
 
 
 def keep_trash(facts: Facts, cause: TrashCause) -> tuple[Advice, ...]:
@@ -850,6 +876,8 @@ def _better_scheme(facts: Facts) -> list[Advice]:
     if sum(machines) > len(working):  # a silent disk may have been replaced, and then counts twice
         return []
     if fitting(better, working) < facts.bytes * (1 - present.overhead / better.overhead):
+        return []
+    if better.overhead > present.overhead and small_machines(facts.layout):  # they could not take their share
         return []
 
     survived = machines_survived(better, machines)

@@ -162,7 +162,9 @@ class Capacity:
     :ivar fits: bytes of large files that fit without being less safe than ``scheme``.
     :ivar quorum: how many disks must take each of their chunks.
     :ivar growth: bytes an hour by which the used space grew lately; None before that was measured for a day.
-    :ivar lowers_quorum: ``quorum`` falls to the number of disks that are not dead.
+    :ivar lowers_quorum: ``quorum`` falls to the number of disks that are not dead, or not outgrown and full.
+    :ivar fits_in_all: like ``fits``, with the files that would get fewer copies because the smaller disks are full.
+    :ivar machine_safe: how much of that would survive the loss of any one machine.  None with only one machine.
     """
 
     scheme: Scheme
@@ -172,11 +174,21 @@ class Capacity:
     is_nearly_full: bool = False
     growth: float | None = None
     lowers_quorum: bool = False
+    fits_in_all: int = 0
+    machine_safe: int | None = None
 
     @property
     def full_in(self) -> float | None:
         """Seconds until nothing more fits; None if the used space is not known to grow."""
-        return 3600 * self.fits * self.written.overhead / self.growth if self.growth and self.growth >= 1 else None
+        return self._lasts(self.fits)
+
+    @property
+    def machine_safe_for(self) -> float | None:
+        """Seconds until new files no longer survive the loss of a machine; None if that is not known."""
+        return None if self.machine_safe is None else self._lasts(self.machine_safe)
+
+    def _lasts(self, length: int) -> float | None:
+        return 3600 * length * self.written.overhead / self.growth if self.growth and self.growth >= 1 else None
 
 
 Room = Capacity

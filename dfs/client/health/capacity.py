@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from statistics import linear_regression
 from typing import Literal
@@ -9,10 +10,21 @@ from typing import Literal
 from dfs.client.health.answer import Capacity
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout
+from dfs.client.health.words import joined, rounded
 from dfs.protocol.messages import ProblemKind, SpaceSample
-from dfs.protocol.redundancy import Scheme, current_capacity
-from dfs.protocol.values import NodeState
+from dfs.protocol.redundancy import (
+    NO_LESS,
+    PACKING_EFFICIENCY,
+    Scheme,
+    are_outgrown,
+    capacity_for,
+    current_capacity,
+    machines_survived,
+)
+from dfs.protocol.values import CHUNK_SIZE, NodeState
+from dfs.runtime.units import format_size
 
+FAR_LESS = 1 / 3  # of the space of the largest machine
 RATE_HOURS = 7 * 24
 MIN_HOURS = 24  # backups and clean-ups come once a day, so a shorter time says little
 
@@ -44,7 +56,81 @@ def free_space(facts: Facts) -> Capacity:
     growth = growth_rate(samples_until_now(facts))
     fits = fitting(written, working) if has_free_space else 0
     lowers_quorum = facts.safety is not None and facts.safety.lowers_quorum
-    return Capacity(scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum)
+    in_all, safe = _until_full(written, working, facts.write_quorum, lowers_quorum) if has_free_space else (0, 0)
+    machine_safe = safe if len(layout.machines) > 1 else None
+    return Capacity(
+        scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum, in_all, machine_safe
+    )
+
+
+def _until_full(scheme: Scheme, disks: Sequence[Disk], quorum: int, lowers_quorum: bool) -> tuple[int, int]:
+    """Estimate the bytes that fit until uploads are refused, and how many of them would survive the loss of a machine.
+
+    The disks fill in stages.  After each, too few have space for its scheme, and the next has fewer copies.
+    """
+    sharing = Counter(disk.drive for disk in disks)
+    free = {disk: disk.free // sharing[disk.drive] for disk in disks if disk.free}
+    in_all = safe = 0
+    for _ in range(scheme.pieces):
+        full = [disk.used + disk.free for disk in disks if disk not in free]
+        is_lowered = lowers_quorum and are_outgrown(full, [disk.used + disk.free for disk in free])
+        if not free or (len(free) < min(quorum, len(disks)) and not is_lowered):
+            break
+
+        scheme = _on(scheme, len(free))
+        machines: dict[str, list[int]] = {}
+        for disk, length in free.items():
+            machines.setdefault(disk.host, []).append(length)
+        stage = capacity_for(scheme, list(machines.values()), scheme.pieces)
+        if safe == in_all:
+            safe += capacity_for(scheme, list(machines.values()), scheme.parity)
+        in_all += stage
+
+        taken = int(stage / PACKING_EFFICIENCY / scheme.data)  # of a disk that has a piece of every chunk
+        free = {disk: length - taken for disk, length in free.items() if length - taken >= CHUNK_SIZE}
+    return in_all, safe
+
+
+def room_sentences(capacity: Capacity) -> str:
+    """Say what ``fits`` leaves out: how much fits with fewer copies, and how much survives the loss of a machine."""
+    in_all = capacity.fits_in_all
+    safe = capacity.machine_safe
+    more = f"With fewer copies, about {format_size(in_all)} fit in all." if capacity.fits < NO_LESS * in_all else ""
+    if safe is None or not in_all:
+        return more
+    if not safe:
+        return joined(more, "New files would not survive the loss of a machine.")
+    if safe >= NO_LESS * in_all:
+        return joined(more, "All of that can survive the loss of a machine.")
+    lasts = "" if capacity.machine_safe_for is None else f", which lasts about {rounded(capacity.machine_safe_for)}"
+    return joined(more, f"Only about {format_size(safe)} of that can survive the loss of a machine{lasts}.")
+
+
+def machine_sizes(layout: Layout) -> dict[str, int]:
+    """By host, the bytes that the working disks of each machine hold once they are full."""
+    sizes = Counter[str]()
+    for disk in layout.disks:
+        if disk.is_working:
+            sizes[disk.host] += disk.used + disk.free // layout.drives[disk.drive]
+    return dict(sizes)
+
+
+def small_machines(layout: Layout) -> list[str]:
+    """The hosts of the machines that have far less space than the largest.  Empty while a disk does not work."""
+    if not all(disk.is_working for disk in layout.disks):
+        return []
+    sizes = machine_sizes(layout)
+    return [host for host, size in sizes.items() if size < FAR_LESS * max(sizes.values())]
+
+
+def limiting_disks(facts: Facts, capacity: Capacity) -> list[Disk]:
+    """The full disks, if they are why new files no longer survive the loss of a machine although they fit."""
+    working = [disk for disk in facts.layout.disks if disk.is_working]
+    could_survive = machines_survived(capacity.written, [*Counter(disk.host for disk in working).values()])
+    if capacity.machine_safe != 0 or not capacity.fits_in_all or not could_survive:
+        return []
+    troubled = _troubled(facts)
+    return [disk for disk in working if not disk.free and disk.name not in troubled]
 
 
 def _troubled(facts: Facts) -> set[str]:

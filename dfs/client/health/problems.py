@@ -14,7 +14,7 @@ from attrs import evolve
 
 from dfs.client.health import advice
 from dfs.client.health.answer import Advice, Capacity, Problem, Tone
-from dfs.client.health.capacity import has_one_disk_left, has_too_few_disks, is_full
+from dfs.client.health.capacity import has_one_disk_left, has_too_few_disks, is_full, limiting_disks, room_sentences
 from dfs.client.health.facts import OF_A_START, Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.outages import NOT_SERVED, problem_of, root_cause
@@ -86,8 +86,9 @@ class _Finder:
 
         hardware = [*too_old, *self._machines_and_disks(), *self._members(), *self._gateways()]
         space = [*self._too_few_disks(), *self._full()]
-        is_explained = bool(space) or any(problem.disks for problem in hardware)
-        found = [*self._unreadable(), *space, *hardware, *self._trash(), *self._stuck(is_explained)]
+        full_machine = [] if space else [*self._full_machine()]
+        is_explained = bool(space or full_machine) or any(problem.disks for problem in hardware)
+        found = [*self._unreadable(), *space, *hardware, *full_machine, *self._trash(), *self._stuck(is_explained)]
         found += [*(() if space else self._backup()), *self._other_alarms()]
         return sorted(found, key=lambda problem: problem.tone is not Tone.MISSING)
 
@@ -400,8 +401,12 @@ class _Finder:
         effect += "." if capacity.full_in is None else f", which lasts about {rounded(capacity.full_in)}."
         if not capacity.fits:
             effect = "Uploads are refused." if refuses else "New files may get fewer copies than they should."
+        if capacity.machine_safe is not None or not capacity.fits:
+            effect = joined(effect, room_sentences(capacity))
 
         todo = advice.make_free_space(self._facts)
+        if capacity.fits < capacity.fits_in_all:
+            todo = (*todo, *advice.use_small_machines(layout, capacity))
         if short and self._facts.space and self._facts.space.remedy is Remedy.FREE_MEMBER:
             summary = summary if full else "The disks that hold the metadata are full."
             effect = "Uploads are refused."
@@ -411,6 +416,19 @@ class _Finder:
 
         names = tuple(disk.name for disk in full)
         yield Problem(Kind.FULL, "", Tone.MISSING if refuses else Tone.DOUBT, summary, effect, todo, names)
+
+    def _full_machine(self) -> Iterator[Problem]:
+        """The problem that new files fit, but no longer survive the loss of a machine."""
+        layout = self._layout
+        if not (full := limiting_disks(self._facts, self._capacity)):
+            return
+        host = full[0].host
+        summary = layout.sentence(full, "is full", "are full")
+        fits = format_size(self._capacity.fits_in_all)
+        effect = f"New files would not survive the loss of a machine. About {fits} more fit on the other disks."
+        add = advice.add_disk(layout, f"Add a disk to {layout.machine_name(host)}.", "dfs then spreads the files.")
+        todo = (add, *advice.use_small_machines(layout, self._capacity))
+        yield Problem(Kind.FULL, host, Tone.DOUBT, summary, effect, todo, tuple(disk.name for disk in full))
 
     def _trash(self) -> Iterator[Problem]:
         """The problem that the trash erases files early.  Disks that only threaten to cause that are the problem

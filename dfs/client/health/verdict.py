@@ -249,7 +249,8 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
             return [advice.await_disks(silent, layout)]
         return [advice.announce_maintenance(silent)]
 
-    todo = [*advice.finish_upgrade(layout), *advice.precautions(facts)]
+    small = advice.use_small_machines(layout, health.room) if health.room else []
+    todo = [*advice.finish_upgrade(layout), *small, *advice.precautions(facts)]
     if census and len(layout.drives) > 1 and any(not group.scheme.parity for group in census.groups):
         if facts.coding and facts.coding.waiting_bytes and not facts.coding.obstacle:
             return [advice.WAIT_FOR_CONVERSION, *todo]

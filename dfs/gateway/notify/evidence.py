@@ -138,4 +138,5 @@ def _server_answers(health: Health, name: str) -> bool:
 
 def _has_free_space(health: Health, problem: Absent) -> bool:
     disks = (disk for disk in health.layout.disks if problem.disks is None or disk.name in problem.disks)
-    return health.can_upload is not False and all(map(_is_sound, disks))
+    is_hidden = bool(problem.subject) and any(each.kind in OF_SPACE for each in health.problems)  # by a greater one
+    return health.can_upload is not False and not is_hidden and all(map(_is_sound, disks))

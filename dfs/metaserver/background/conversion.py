@@ -251,7 +251,7 @@ def _queue(leader: Leader, found: Walked, is_moved: bool) -> None:
     """Queue the chunks that a page of a walk has found, or note why they cannot be converted now."""
     state = leader.conversions
     nodes = _nodes(leader) if found.due else Nodes({}, {})
-    blocked = {goal for goal in {due.goal for due in found.due} if not nodes.can_hold(goal)}
+    blocked = {goal for goal in {due.goal for due in found.due} if not nodes.can_hold(leader.attainable(goal))}
     for due in found.due:
         if due.has_spare_pieces:
             state.doubt(due.key)
@@ -374,6 +374,9 @@ class Conversion:
         self._leader.check()
         if chunk is not None and chunk.goal.scheme != chunk.scheme:  # an event queues a chunk without its length
             self._state.offer(self._key, chunk.chunk.length)
+            goal = self._leader.attainable(chunk.goal)
+            if goal != chunk.goal and not conversion.survives_a_machine(chunk, _nodes(self._leader)):
+                return evolve(chunk, goal=goal)  # a full machine is no reason to make a stored chunk less safe
         return chunk
 
     async def _write(self, chunk: Pieces) -> str:

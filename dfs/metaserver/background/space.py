@@ -2,7 +2,7 @@
 
 It yields last.  Space that is on its way back anyway, from the quarantine or from files that ended, comes first.  And
 one short disk among many with free space costs no deleted file, because uploads do not need that disk.  Nor does a
-disk that the whole trash could not help.
+disk that the whole trash could not help, or one that is full only because it is much smaller than the others.
 """
 
 from __future__ import annotations
@@ -41,9 +41,10 @@ async def round(leader: Leader) -> bool:
         return False
 
     copies = (await services.database.read_stale(space.scheme_for, "")).written_copies
-    for_healing = margins.for_healing() if leader.repair_planner.lacks_free_space() else 0
-    urgent = max(margins.for_writer(need), for_healing)
-    missing = max(urgent, margins.for_uploads(copies, leader.write_quorum(copies)))
+    urgent = missing = margins.for_writer(need)
+    if not margins.are_short_disks_outgrown:
+        urgent = max(urgent, margins.for_healing() if leader.repair_planner.lacks_free_space() else 0)
+        missing = max(urgent, margins.for_uploads(copies, leader.write_quorum(copies)))
     if not missing:
         returning.trash_waits_since = None
         return False

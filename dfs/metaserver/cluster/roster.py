@@ -6,6 +6,7 @@ Heartbeats go to every metadata server, so a follower has them too, and a new le
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 
 from attrs import define, field
@@ -21,6 +22,7 @@ from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, Heartbeat, Register, ReportHealth
 from dfs.protocol.messages.keys import RingHolder
+from dfs.protocol.redundancy import are_outgrown
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState, Target
 
 
@@ -98,6 +100,7 @@ class Roster:
     the cluster's key.
 
     :ivar changed: nodes whose weight in placement may have changed; the reader empties it.
+    :ivar full: the nodes that take no uploads, by their latest report.
     :ivar tables: the length of the metadata tables, with which the watermarks of the disks grow.
     :ivar bad_paths: by reporter and node, the rate of a BadPath.
     :ivar slow: the nodes that count as slow by these reports.
@@ -113,6 +116,7 @@ class Roster:
         self._reports: dict[int, ReportHealth] = {}  # the latest of each node
         self.distances = Distances()
         self.changed: set[int] = set()
+        self.full: set[int] = set()
         self.bad_paths: dict[int, dict[int, int]] = {}
         self.slow: set[int] = set()
         self.slow_disks: frozenset[int] = frozenset()
@@ -164,6 +168,7 @@ class Roster:
         self.changed.add(number)
         self._leave_machine(number)
         self._entries.pop(number, None)
+        self.full.discard(number)
         self._reports.pop(number, None)
         self.bad_paths.pop(number, None)
         self.distances.forget(number)
@@ -198,6 +203,35 @@ class Roster:
         living = sum(map(len, self._machines.values()))
         return living if living < len(self._entries) else None
 
+    def takers(self, wanted: int) -> int:
+        """How many of ``wanted`` copies the disks that are not dead can take.  Full disks count as if they could,
+        unless they are outgrown.
+        """
+        living = {number for nodes in self._machines.values() for number in nodes}
+        others = living - self.full
+        if len(others) >= wanted:
+            return wanted
+        is_lowered = are_outgrown(self._sizes(living & self.full), self._sizes(others))
+        return len(others) if is_lowered else wanted
+
+    def _sizes(self, numbers: Collection[int]) -> list[int]:
+        return [self.size(self._entries[number]) for number in numbers]
+
+    def size(self, entry: ChunkServerEntry) -> int:
+        """The bytes that a node holds once uploads have filled it."""
+        return entry.used + self.free_for_uploads(entry)
+
+    def disks_with_space(self) -> list[int]:
+        """For each machine, how many of its disks are not known to be full.  Dead ones count: they may return."""
+        records = (entry.record for number, entry in self._entries.items() if number not in self.full)
+        return [*Counter(record.machine for record in records).values()]
+
+    def _note_space(self, number: int, entry: ChunkServerEntry) -> None:
+        if entry.total and not self.free_for_uploads(entry):
+            self.full.add(number)
+        else:
+            self.full.discard(number)
+
     def place(self, number: int) -> str:
         """A node's rack, with its machine if it shares that with other nodes; see dfs.metaserver.placement.racks."""
         record = self._entries[number].record
@@ -211,6 +245,7 @@ class Roster:
             entry.heard = now
             entry.total = request.total
             entry.available = request.available or 0
+            self._note_space(number, entry)
             entry.promised = entry.promised_bytes = 0
 
     def beat(self, beat: Heartbeat, now: float, pause: float = 0.0) -> None:
@@ -227,6 +262,7 @@ class Roster:
         entry.promised = entry.promised_bytes = 0
         entry.total = beat.total
         entry.available = beat.available or 0
+        self._note_space(beat.node, entry)
         entry.used = beat.used
         entry.is_freeing = beat.is_freeing
         entry.sync_us = beat.sync_us

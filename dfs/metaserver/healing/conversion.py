@@ -107,6 +107,14 @@ def sources(chunk: Pieces, views: Mapping[int, NodeView]) -> list[tuple[int, int
     return by_health(((index, node) for index in indexes for node in chunk.by_index[index].numbers), views)
 
 
+def survives_a_machine(chunk: Pieces, nodes: Nodes) -> bool:
+    """Whether a chunk, in its present scheme, could still be read without any one machine."""
+    held = sources(chunk, nodes.views)
+    machines = {nodes.machines[node] for _, node in held}
+    left = ({index for index, node in held if nodes.machines[node] != lost} for lost in machines)
+    return all(len(indexes) >= chunk.scheme.data for indexes in left)
+
+
 def is_readable(chunk: Pieces, views: Mapping[int, NodeView]) -> bool:
     return len({index for index, _ in sources(chunk, views)}) >= chunk.scheme.data
 

@@ -56,12 +56,13 @@ from dfs.metaserver.tables import conversions, expiry, import_notes, queries, sc
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
+from dfs.protocol.levels import CROWDING_LEVEL
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import is_news
 from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
-from dfs.protocol.redundancy import chunk_of, is_shard
+from dfs.protocol.redundancy import Policy, chunk_of, is_shard, limit_with_space
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import GrantKind, NodeState
 from dfs.runtime.periodic import Periodic
@@ -273,12 +274,23 @@ class Leader:
         return tuple(self.view(number) for number in self.services.roster.numbers())
 
     def write_quorum(self, copies: int) -> int:
-        """How many disks must store a new chunk before it is acknowledged.  Only dead disks lower this: a silent, slow
-        or full disk still counts.
+        """How many disks must store a new chunk before it is acknowledged.  Only dead disks lower this, and full ones
+        that the others have outgrown.  A silent or slow disk still counts.
         """
         config = self.services.config
         quorum = config.write_quorum.of(copies)
-        return min(quorum, self.services.roster.survivors() or quorum) if config.lowers_quorum else quorum
+        if not config.lowers_quorum:
+            return quorum
+        roster = self.services.roster
+        quorum = min(quorum, roster.survivors() or quorum)
+        return roster.takers(quorum) if roster.full else quorum
+
+    def attainable(self, policy: Policy) -> Policy:
+        """The policy with a limit for one machine that the disks with free space can meet."""
+        roster = self.services.roster
+        if not roster.full or not policy.scheme.is_coded or not self.feature_level.has(CROWDING_LEVEL):
+            return policy
+        return evolve(policy, per_machine=limit_with_space(policy, roster.disks_with_space()))
 
     def is_freeing_space(self) -> bool:
         """Whether work is under way that gives space back, on some disks at least."""

@@ -15,7 +15,7 @@ from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.capacity import shortfall
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables.records import Head
-from dfs.protocol.redundancy import DEFAULT_COPIES
+from dfs.protocol.redundancy import DEFAULT_COPIES, are_outgrown
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
 SETTLE_SECONDS = 3.0
@@ -43,6 +43,10 @@ class _Disk(NamedTuple):
     trash: int
     used: int
 
+    @property
+    def size(self) -> int:
+        return self.used + max(0, self.free - self.watermarks.uploads)
+
 
 class Margins:
     """Computes how much of the trash to purge early.  Results are bytes over all disks, with copies.
@@ -68,6 +72,12 @@ class Margins:
     @property
     def is_any_short(self) -> bool:
         return any(free < watermarks.trash for free, watermarks, *_ in self._disks)
+
+    @property
+    def are_short_disks_outgrown(self) -> bool:
+        """Whether only small disks are short of space, so that what the trash frees there would be taken at once."""
+        short = [disk.size for disk in self._disks if disk.free < disk.watermarks.trash]
+        return are_outgrown(short, [disk.size for disk in self._disks if disk.free >= disk.watermarks.trash])
 
     def for_writer(self, need: Need) -> int:
         """The bytes to free for a writer that was refused, or 0 if the trash cannot help."""

@@ -15,6 +15,7 @@ from dfs.kv.engines import SEMIDBM
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.space import Margins
 from dfs.metaserver.tables import queries, space
 from dfs.metaserver.tables.records import Head
 from dfs.protocol.messages.space import SPARED_MS, TrashCause, TrashState
@@ -73,5 +74,7 @@ async def _lacks_disks(leader: Leader) -> bool:
     roster = leader.services.roster
     alive = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
     if not (short := sum(roster.fullness(entry) >= Fullness.YIELDING for entry in alive if entry)):
+        return False
+    if Margins(roster, leader.views(), None).are_short_disks_outgrown:
         return False
     return len(alive) - short < (await leader.services.database.read_stale(space.scheme_for, "")).written_copies

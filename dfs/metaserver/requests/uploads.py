@@ -252,7 +252,7 @@ class UploadRequests:
             lambda store: policy_for_writer(Transaction.for_reading(store), upload)
         )
         leader.check()
-        return policy if policy is not None and policy.scheme == offered else None
+        return leader.attainable(policy) if policy is not None and policy.scheme == offered else None
 
     async def _placed(
         self,

@@ -32,7 +32,7 @@ class ProblemKind(enum.StrEnum):
     UNREADABLE = "unreadable"  # none
     HEALING = "healing"  # none
     CONVERSION = "conversion"  # none
-    FULL = "full"  # none
+    FULL = "full"  # none; or a host, if new files fit but no longer survive the loss of a machine
     TOO_FEW_DISKS = "too-few-disks"  # none
     TRASH = "trash"  # none
     METADATA_BACKUP = "metadata-backup"  # none

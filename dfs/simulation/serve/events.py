@@ -125,7 +125,7 @@ async def disk_is_added(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
     """Restart the machine with one more drive.  MinIO may still be on it, and then it must stay unused until it is
     formatted.
     """
-    if len(list(owner.drives())) >= MAX_DRIVES:
+    if len(list(owner.drives())) >= MAX_DRIVES or machine.is_witness:
         return
     path = machine.plug()
     drive = machine.drives[path]
@@ -142,6 +142,8 @@ async def ssd_is_named(owner: Owner, machine: ServedMachine, dice: Dice) -> None
     """Restart the machine with --metadata on an SSD, for the first time or again.  If the last start had that flag,
     this one leaves it out.  A new SSD may be nearly full of other files, and must then get no member.
     """
+    if machine.is_witness:
+        return
     if machine.metadata:
         machine.leaves_out = not machine.leaves_out
         machine.start()
@@ -160,8 +162,10 @@ async def ssd_is_named(owner: Owner, machine: ServedMachine, dice: Dice) -> None
 
 async def disk_is_retired(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     """Retire one of the machine's disks, even its last.  As with the command, no fewer disks may be left than a file
-    has pieces.
+    has pieces.  Beside a witness, both machines stay.
     """
+    if owner.has_witness and len(machine.data_paths) < 2:
+        return
     path = dice.pick(machine.data_paths or list(machine.drives))
     if await _may_lose_a_disk(owner) and (record := record_of(machine.drives[path])):
         async with owner.client() as client:

@@ -22,8 +22,8 @@ from dfs.protocol.values import MIN_CHUNK_SIZE
 from dfs.raft.core import OtherHistory
 from dfs.runtime.local_cluster import CHUNKS
 from dfs.simulation.checks.logs import LogCheck
-from dfs.simulation.serve import decisions, events, images
-from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve import decisions, events, images, unequal
+from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.holdings import gives_file, is_shut_out
 from dfs.simulation.serve.indexes import check_indexes
@@ -81,8 +81,9 @@ class Hunt:
 
     def _check_early_end(self, count: int) -> None:
         """Check that the trash was allowed to end early just now: full drives must leave too few others for a new
-        file."""
-        full = [bool(drive.files.volume.foreign) for drive in self.owner.data_drives()]
+        file.  Small drives are no reason.
+        """
+        full = [bool(drive.files.volume.foreign) for drive in self.owner.data_drives() if drive.capacity == CAPACITY]
         if any(full) and full.count(False) < DEFAULT_COPIES:
             self._ended_early += count
             self.owner.ledger.end_trash()
@@ -106,6 +107,8 @@ class Hunt:
                 assert self.owner.ledger.is_whole, "ordinary events have needed a recovery"
                 await check_sites(self.owner)
                 await check_indexes(self.owner)
+            if self.owner.has_witness:
+                await unequal.switch_each_off(self.owner)
             if health := await self.owner.health():
                 self.operations["discard"] += await self.owner.discard(health)
         except (AssertionError, DFSError) as error:
@@ -119,7 +122,10 @@ class Hunt:
         owner.sites = iter(mix.sites)
         owner.has_vpn = mix.has_vpn
         for number, disks in enumerate(mix.disks):
-            await owner.add_machine(disks, has_ssd=mix.has_ssd and not number)
+            if mix.small_drives and number == len(mix.disks) - 1:
+                await unequal.add_small_machine(owner, disks, mix.small_drives)
+            else:
+                await owner.add_machine(disks, has_ssd=mix.has_ssd and not number)
         await self._work(owner.machines[0], dice)
         for _ in range(dice.below(3)):
             with suppress(DFSError):

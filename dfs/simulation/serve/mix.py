@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from dfs.simulation.serve import ageing, events, images, slowness
+from dfs.simulation.serve import ageing, events, images, slowness, unequal
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.launcher import Lifetimes
 from dfs.simulation.thresholds import table
@@ -68,7 +68,9 @@ NEED_IMAGES = frozenset((images.drives_are_put_back, images.image_is_plugged, im
 class Mix:
     """The plan of a seed.
 
-    :ivar disks: how many each machine begins with.  The first also gets a metadata disk if ``has_ssd``.
+    :ivar disks: how many each machine begins with.  The first also gets a metadata disk if ``has_ssd``.  A machine
+        with none is a witness.
+    :ivar small_drives: the capacity of the last machine's drives, if it is a small one; or 0.
     :ivar kinds: each step draws one of these, and then one of its events.
     :ivar cuts_links: each step draws anew which links are cut.
     :ivar slow_uploads: the chance that an upload is in flight during a step's event.
@@ -92,6 +94,7 @@ class Mix:
     ageing: tuple[Event, ...] = ()
     sites: tuple[str, ...] = ()
     has_vpn: bool = False
+    small_drives: int = 0
 
     @property
     def takes_images(self) -> bool:
@@ -100,7 +103,8 @@ class Mix:
     def __str__(self) -> str:
         kinds = ", ".join(kind[0].__name__ for kind in (*self.kinds, *zip(self.ageing)))
         owner = f"haste {self.haste}; panic {self.panic}"
-        machines = f"disks {self.disks}; sites {self.sites}; VPN {self.has_vpn}"
+        small = f", the last of {self.small_drives} bytes" if self.small_drives else ""
+        machines = f"disks {self.disks}{small}; sites {self.sites}; VPN {self.has_vpn}"
         return f"{machines}; {kinds}; cuts {self.cuts_links}; {owner}; {self.lifetimes}"
 
 
@@ -120,7 +124,7 @@ def draw_ordinary_mix(dice: Dice, thresholds: Thresholds) -> Mix:
     if table.MAX_CONFIGURATION in thresholds.values:
         crossings.append(ageing.members_move_often)
 
-    return Mix(
+    mix = Mix(
         disks=disks,
         has_ssd=dice.chance(0.12),
         kinds=tuple(dice.weighted(ORDINARY_KINDS) for _ in range(dice.pick([2, 2, 3]))),
@@ -132,6 +136,14 @@ def draw_ordinary_mix(dice: Dice, thresholds: Thresholds) -> Mix:
         is_ordinary=True,
         ageing=tuple(dice.shuffled(crossings)),
     )
+    return _made_unequal(mix, dice) if len(disks) > 1 else mix
+
+
+def _made_unequal(mix: Mix, dice: Dice) -> Mix:
+    """Perhaps make the last of several machines a small one, or a witness."""
+    with_witness = evolve(mix, disks=(dice.pick([1, 2, 4]), dice.pick([1, 2]), 0))
+    with_small = evolve(mix, disks=dice.pick([mix.disks, (4, 2)]), small_drives=dice.pick(unequal.SMALL_CAPACITIES))
+    return dice.weighted([(mix, 2.0), (with_witness, 1.0), (with_small, 1.0)])
 
 
 def with_sites(mix: Mix, dice: Dice) -> Mix:
@@ -140,7 +152,7 @@ def with_sites(mix: Mix, dice: Dice) -> Mix:
     Of three machines two may share a home.  Then a fourth one may make a third home, to which a copy of each chunk and
     a member have to move.
     """
-    if len(mix.disks) < 2 or not dice.chance(0.6):
+    if len(mix.disks) < 2 or mix.small_drives or 0 in mix.disks or not dice.chance(0.6):
         return mix
     sites = dice.pick(["abcd", "aabc", "aabc", "abab", ""])
     disks = (*mix.disks, 1) if sites == "aabc" and len(mix.disks) == 3 else mix.disks

@@ -133,6 +133,10 @@ class Owner:
     def all_machines(self) -> list[ServedMachine]:
         return [*self.machines, *self.stand_ins]
 
+    @property
+    def has_witness(self) -> bool:
+        return any(machine.is_witness for machine in self.machines)
+
     def drives(self) -> Iterator[tuple[ServedMachine, str, Drive]]:
         return ((machine, path, drive) for machine in self.machines for path, drive in machine.drives.items())
 

@@ -13,8 +13,9 @@ from dfs.client.errors import DFSError
 from dfs.client.health import Health
 from dfs.protocol.messages import NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness
 from dfs.simulation.serve.clones import remove_clones, unused_clones
+from dfs.simulation.serve.drives import CAPACITY
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
@@ -225,7 +226,9 @@ class Rest:
         is_spread = len({machine_of.get(name) for name in voters}) == min(VOTERS, len(owner.machines))
         if not (has_all_members and is_spread):
             return f"the members are {[member.name for member in membership.members]}"
-        has_metadata_disk = drives > len(nodes)
+        if is_witness(disk_of(membership.leader or "")):
+            return f"the witness {membership.leader} leads"
+        has_metadata_disk = drives > len(nodes) + owner.has_witness
         if has_metadata_disk and not is_metadata_disk(disk_of(membership.leader or "")):
             return f"{membership.leader} leads, although there is a metadata disk"
         return ""
@@ -258,6 +261,8 @@ class Rest:
             allowed.add(ProblemKind.CLOCK)
         if owner.has_started_a_clone:  # the leader shows that until the real disk registers again
             allowed.add(ProblemKind.CLONE)
+        if any(machine.capacity < CAPACITY for machine in owner.machines):
+            allowed.add(ProblemKind.FULL)
         if self._has_trash_ended_early():
             allowed.add(ProblemKind.TRASH)
         return allowed

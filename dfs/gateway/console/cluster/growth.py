@@ -10,9 +10,9 @@ from attrs import asdict
 from dfs.client.admin.invitations import invitation_line, is_loopback_only, make_invitation
 from dfs.client.health import Capacity
 from dfs.client.health.advice import ADD_DISK
-from dfs.client.health.capacity import MIN_HOURS, RATE_HOURS, used_space
+from dfs.client.health.capacity import MIN_HOURS, RATE_HOURS, room_sentences, used_space
 from dfs.client.health.layout import Layout, Starter
-from dfs.client.health.words import DAY, HOUR, MINUTE, rounded, sentence_of
+from dfs.client.health.words import DAY, HOUR, MINUTE, joined, rounded, sentence_of
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import SpaceSample
@@ -32,10 +32,12 @@ def forecast(samples: list[SpaceSample], capacity: Capacity | None, can_upload: 
         return "The free space is not known while servers are missing.", "The Safety page says what to do."
     rate = capacity.growth
     seconds = capacity.full_in
-    left = f"There is free space for about {format_size(capacity.fits)} of files."
+    left = joined(f"There is free space for about {format_size(capacity.fits)} of files.", room_sentences(capacity))
     if not capacity.fits and can_upload is not False:
         detail = f"{'Uploads work, but new' if can_upload else 'New'} files may get fewer copies than they should."
-        return "Too few disks have free space for full redundancy.", f"{detail} {FREE_SPACE_ADVICE}"
+        return "Too few disks have free space for full redundancy.", joined(
+            detail, room_sentences(capacity), FREE_SPACE_ADVICE
+        )
     if not capacity.fits:
         return "The disks are full.", FREE_SPACE_ADVICE
     if rate is None:

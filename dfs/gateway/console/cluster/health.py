@@ -18,6 +18,7 @@ from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client
 from dfs.client.health import Advice, Health, Tone, Verdict
 from dfs.client.health.advice import needs_owner
+from dfs.client.health.capacity import room_sentences
 from dfs.client.health.survival import metadata_fate, metadata_sentence
 from dfs.client.health.words import count, joined, scheme_name
 from dfs.gateway.console.call import Call, Document, argument, within
@@ -80,13 +81,10 @@ def _space(health: Health) -> str:
     capacity = health.room
     if capacity is None or not capacity.fits or capacity.is_nearly_full:  # then a problem tells of it
         return ""
+    free = f"there is free space for about {format_size(capacity.fits)}"
     if not health.bytes:
-        return (
-            f"They get {scheme_name(capacity.written)}, and there is free space for about {format_size(capacity.fits)}."
-        )
-    return (
-        f"{format_size(health.bytes)} are stored, and there is free space for about {format_size(capacity.fits)} more."
-    )
+        return joined(f"They get {scheme_name(capacity.written)}, and {free}.", room_sentences(capacity))
+    return joined(f"{format_size(health.bytes)} are stored, and {free} more.", room_sentences(capacity))
 
 
 class SafetyPage:

@@ -3,7 +3,8 @@
 Such a chunk never has copies, so it is only acknowledged in the state that a conversion would have left it in:
 
 - all k+m shards are durable, each on the node that was allocated for it, and none of these is dead or leaving;
-- no machine has more shards than the folder's policy allows;
+- no machine has more shards than the leader has allowed when it chose these nodes.  Only it knows which disks are
+  full.  Below CROWDING_LEVEL, the limit is that of the folder's policy;
 - m is at least the write quorum minus one.  A quorum of copies survives that many lost disks, so the shards survive no
   fewer.
 
@@ -23,6 +24,7 @@ from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import ChunkRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.levels import CROWDING_LEVEL
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CodedCommit, CommitOutcome, CommitOutcomes, DurableReplica
 from dfs.protocol.messages.backups import BACKUP_PART
 from dfs.protocol.redundancy import MAX_CODED_CHUNKS, Policy, can_be_coded, follows_policy, piece_length
@@ -95,6 +97,8 @@ def _is_safe(state: Transaction, upload: UploadRecord, chunk: ChunkRecord, comma
         return False
     if nodes != chunk.nodes or not all(stays(state, node) for node in nodes):
         return False
+    if state.has_level(CROWDING_LEVEL):
+        return True
     machines = Counter(record.machine for record in map(state.node, nodes) if record is not None)
     return max(machines.values()) <= policy.per_machine
 

@@ -1,0 +1,168 @@
+"""A machine with far less space, and `dfs serve --witness`."""
+
+from collections import Counter
+
+from dfs.cli.commands.status import health_document, witness_lines
+from dfs.cli.serve import welcome
+from dfs.protocol.levels import LEVEL_8, WITNESS_LEVEL
+from dfs.protocol.messages import ProblemKind
+from dfs.runtime.local_cluster import disk_of, is_witness, machine_of
+from dfs.serve import members
+from dfs.serve.metadata_disk import why_no_vote
+from dfs.simulation.serve import unequal
+from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.test.test_recovery import ServeCase
+from dfs.test.marks import slow
+
+SMALL = 200 << 20
+CODED = bytes(range(256)) * 400
+
+
+class UnequalCase(ServeCase):
+    def health(self):
+        return self.do(self.owner.health())
+
+    def small_machine(self, disks):
+        self.do(unequal.add_small_machine(self.owner, disks, SMALL))
+        return self.owner.machines[-1]
+
+    def fill(self, machine, free):
+        for drive in machine.drives.values():
+            drive.files.fill(free)
+        self.wait(DEAD_AFTER)
+
+    def schemes(self):
+        """How many chunks have each scheme, and how many lost machines they survive."""
+        self.wait(6 * DEAD_AFTER)
+        found = Counter()
+        for group in self.health().census.groups:
+            found[str(group.scheme), group.machines] += group.chunks
+        return found
+
+
+class SmallMachineTests(UnequalCase):
+    @slow
+    def test_code_within_one_machine(self):
+        """The join tells both figures.  Once the small machine is full, files are coded on the other, and that is one
+        problem.  They spread when it has space again."""
+        self.machine(4)
+        small = self.small_machine(2)
+        health = self.health()
+        self.assertTrue(0 < 5 * health.room.machine_safe < health.room.fits)
+        self.assertRegex(health.advice[0].text + health.advice[0].reason, "nasb has only.*in all.*mirror.*--witness")
+        self.write("files/spread", CODED)
+
+        self.fill(small, 50 << 20)
+        self.write("files/crowded", CODED)
+        self.assertEqual({key for key in self.schemes() if key[0] == "2+2"}, {("2+2", 0), ("2+2", 1)})
+        health = self.health()
+        (problem,) = health.problems
+        self.assertEqual((problem.kind, problem.summary), (ProblemKind.FULL, "nasb is full."))
+        room = health_document(health)["room"]
+        self.assertEqual((room["machine_safe_bytes"], room["bytes"] > 1 << 30), (0, True))
+
+        self.fill(small, SMALL)
+        self.assertEqual(({machines for _, machines in self.schemes()}, self.health().problems), ({1}, ()))
+
+    @slow
+    def test_small_third_machine(self):
+        """It does not raise the copies, is told a better use, and stops no upload while it is full and a large one is
+        off."""
+        self.machine(1)
+        second = self.machine(1)
+        small = self.small_machine(1)
+        health = welcome.for_small_machine(self.health(), small.host.ip)
+        self.assertEqual(str(health.room.scheme), "2 copies")
+        self.assertIn("better with `dfs serve --witness`", health.advice[0].reason)
+
+        self.do(self.owner.delete(second, "files/00"))
+        self.fill(small, 60 << 20)
+        self.assertEqual(self.health().problems, ())
+        second.cut_power()
+        self.wait(2 * DEAD_AFTER)
+        self.store()
+        self.wait(4 * DEAD_AFTER)
+        self.assertEqual(self.do(self.owner.erased()), [])
+        full = next(each for each in self.health().problems if each.kind is ProblemKind.FULL)
+        self.assertRegex(full.effect, "fewer copies, about .* fit in all. New files would not survive")
+
+    @slow
+    def test_equal_disks_keep_their_quorum(self):
+        """Of two disks that fill together, the one that is full first is still waited for."""
+        nas = self.machine(2)
+        first, second = nas.drives.values()
+        first.files.fill(60 << 20)
+        self.wait(DEAD_AFTER)
+        self.assertEqual(self.health().room.quorum, 1)
+        second.files.fill(60 << 20)
+        self.wait(DEAD_AFTER)
+        self.assertEqual((self.health().room.quorum, self.health().can_upload), (2, False))
+
+
+class WitnessTests(UnequalCase):
+    def voters(self):
+        found = self.ask(lambda client: client.membership.members())
+        return sorted(machine_of(disk_of(each.name)) for each in found.members if each.voter and each.alive)
+
+    def with_witness(self, first, second):
+        self.machine(first)
+        self.machine(second)
+        witness = self.machine(0)
+        self.wait(6 * DEAD_AFTER)
+        self.assertEqual(self.voters(), ["nasa", "nasb", "nasc"])
+        return witness
+
+    @slow
+    def test_one_disk_each(self):
+        """It counts in no scheme or space, any machine may be off, and status says so."""
+        self.with_witness(1, 1)
+        health = self.health()
+        self.assertEqual((str(health.room.scheme), health.survives.without_pause.machines), ("2 copies", 1))
+        self.assertEqual(witness_lines(health.layout), ["witness nasc votes, and stores no files"])
+        self.do(unequal.switch_each_off(self.owner))
+        self.finish()
+
+    @slow
+    def test_code_gives_way(self):
+        """A code that would not survive the loss of the larger machine is replaced, although files are stored."""
+        self.machine(4)
+        self.write("files/coded", CODED)
+        self.machine(1)
+        self.assertEqual(str(self.health().room.scheme), "2+2")
+        self.machine(0)
+        self.assertEqual(set(self.schemes()), {("3 copies", 1)})
+
+    @slow
+    def test_hands_the_lead_on(self):
+        """It does not stay the leader."""
+        self.with_witness(1, 1)
+        (name,) = (each.name for each in self.health().layout.witnesses)
+        self.ask(lambda client: client.membership.transfer(name))
+        self.wait(DEAD_AFTER)
+        self.assertFalse(is_witness(disk_of(self.ask(lambda client: client.membership.members()).leader)))
+
+    @slow
+    def test_away_for_long(self):
+        """Its absence is one problem.  A data disk takes its place after a while, and gives it back."""
+        witness = self.with_witness(2, 1)
+        witness.cut_power()
+        self.wait()
+        self.assertEqual([each.summary for each in self.health().problems], ["The witness nasc does not answer."])
+        self.patch(members, "MACHINE_TIMEOUT", DEAD_AFTER)
+        self.wait()
+        self.assertEqual(self.voters(), ["nasa", "nasa", "nasb"])
+        witness.start()
+        self.wait(6 * DEAD_AFTER)
+        self.assertEqual(self.voters(), ["nasa", "nasb", "nasc"])
+
+    @slow
+    def test_waits_for_a_second_machine(self):
+        """Beside one machine it gets no vote, which status tells; nor while an older release would take it away."""
+        self.machine(1)
+        self.machine(0)
+        self.assertEqual(self.voters(), ["nasa"])
+        self.assertIn("no vote until a second machine", self.health().problems[0].summary)
+        self.machine(1)
+        self.wait()
+        self.assertEqual((self.voters(), self.health().problems), (["nasa", "nasb", "nasc"], ()))
+        self.assertEqual([bool(why_no_vote(level, 2)) for level in (LEVEL_8, WITNESS_LEVEL)], [True, False])
