@@ -57,7 +57,9 @@ def free_space(facts: Facts) -> Capacity:
     fits = fitting(written, working) if has_free_space else 0
     lowers_quorum = facts.safety is not None and facts.safety.lowers_quorum
     in_all, safe = _until_full(written, working, facts.write_quorum, lowers_quorum) if has_free_space else (0, 0)
-    machine_safe = safe if len(layout.machines) > 1 else None
+    if fits >= NO_LESS * in_all:  # two figures that differ only by the last chunks would confuse
+        in_all = fits
+    machine_safe = min(safe, in_all) if len(layout.machines) > 1 else None
     return Capacity(
         scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum, in_all, machine_safe
     )
@@ -95,7 +97,7 @@ def room_sentences(capacity: Capacity) -> str:
     """Say what ``fits`` leaves out: how much fits with fewer copies, and how much survives the loss of a machine."""
     in_all = capacity.fits_in_all
     safe = capacity.machine_safe
-    more = f"With fewer copies, about {format_size(in_all)} fit in all." if capacity.fits < NO_LESS * in_all else ""
+    more = f"With fewer copies, about {format_size(in_all)} fit in all." if capacity.fits < in_all else ""
     if safe is None or not in_all:
         return more
     if not safe:

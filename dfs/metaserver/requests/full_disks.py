@@ -26,7 +26,7 @@ from dfs.protocol.levels import MIRROR_ALARM_LEVEL
 from dfs.protocol.limits import MAX_HINT
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.messages.users import GUEST
-from dfs.protocol.redundancy import Scheme
+from dfs.protocol.redundancy import Scheme, are_outgrown
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import MAX_REPLICATION, NodeState
 from dfs.runtime.units import format_size
@@ -198,6 +198,9 @@ class SpaceRequests:
         ]
         schemes = (scheme, Scheme.copies(copies)) if scheme.is_coded else (Scheme.copies(copies),)
         fits = max(max_file_size(each, quorum, usable_by_disk) for each in schemes)
+        *smaller, largest = sorted(roster.size(entry) for entry in map(roster.entry, usable) if entry) or [0]
+        if services.config.lowers_quorum and are_outgrown(smaller, [largest]):  # the quorum falls once they are full
+            fits = max(fits, *usable_by_disk)
         fits += int(await _trash_length(leader) * max(1, scheme.written_copies / min(scheme.overhead, quorum)))
         if (
             request.length <= fits

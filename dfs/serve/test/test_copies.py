@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.protocol.redundancy import Scheme, policy_for
-from dfs.serve.copies import next_scheme
+from dfs.protocol.redundancy import Scheme, affordable_scheme, are_outgrown, limit_with_space, policy_for
+from dfs.serve.copies import next_scheme, scheme_for_witness
 
 
 def after(scheme, before, now, automatic=True, is_whole=True, is_empty=False):
@@ -41,3 +41,35 @@ class CopiesTests(SynchronousTestCase):
             for is_whole in (False, True):
                 self.assertIsNone(after(scheme, before, [2], is_whole=is_whole))
         self.assertIsNone(after("1", [1], [4], automatic=False))
+
+
+class UnequalTests(SynchronousTestCase):
+    def test_affordable(self):
+        """A machine makes the scheme safer only if the cluster then holds no less, but always brings a second copy."""
+        for sizes, expected in (
+            ([[3000], [400]], "2 copies"),
+            ([[3000], [400], [3000]], "2 copies"),
+            ([[3000], [400], [400], [3000]], "2 copies"),
+            ([[3000], [400], [3000], [3000]], "3 copies"),
+            ([[3000] * 6, [400] * 2], "4+2"),
+            ([[3000] * 6] * 2, "2+2"),
+            ([[3000] * 4] * 3, "3 copies"),
+        ):
+            self.assertEqual(str(affordable_scheme(sizes)), expected, sizes)
+
+    def test_outgrown(self):
+        """Full disks are outgrown by a larger one, but not by their like, nor by one that holds less than they all."""
+        cases = ([4], [8]), ([4, 4], [8, 8]), ([8], [8, 8]), ([4, 4, 4], [8]), ([4], []), ([], [8])
+        self.assertEqual([are_outgrown(*each) for each in cases], [True, True, False, False, False, False])
+
+    def test_limit(self):
+        """The limit for a machine rises no further than it must, and not at all if the disks are too few anyway."""
+        policy = policy_for(Scheme(4, 2), [6, 6, 2])
+        found = [limit_with_space(policy, machines) for machines in ([6, 6, 2], [6, 6, 1], [6], [5])]
+        self.assertEqual(found, [2, 3, 6, 2])
+
+    def test_witness(self):
+        """With a witness, files survive either machine whatever their disks, unless a person has chosen otherwise."""
+        for machines, expected in (([6, 6], "2+2"), ([6, 1], "3 copies"), ([6], "None")):
+            self.assertEqual(str(scheme_for_witness(policy_for(Scheme(4, 2), [6], True), machines)), expected)
+        self.assertIsNone(scheme_for_witness(policy_for(Scheme(4, 2), [6]), [6, 6]))

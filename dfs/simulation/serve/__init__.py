@@ -17,6 +17,7 @@
     slowness   the event of a slow drive, which must slow nobody
     ageing     events that cross the small thresholds
     images     events that bring an older state back
+    unequal    checks a cluster with a small machine or a witness
     mix        what a seed draws before it begins
     rest       the owner follows the advice until the cluster is at rest
     clones     the owner tries a clone, and unplugs it

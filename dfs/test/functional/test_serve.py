@@ -152,6 +152,27 @@ class MoreTests(TrafficCase):
         self.assertFalse(Path(self.disks("a1")[0], "cluster.key").exists())
         self.assert_whole(traffic, 3)
 
+    def test_witness(self):
+        """Two machines and a witness: each loses power in turn, and uploads and reads go on."""
+        (folder,) = self.disks("w")
+        for words in ([], ["--join", "x", *self.disks("more")]):
+            self.assertEqual(self.run_dfs("serve", "--witness", folder, *words).returncode, 2)
+        starts = {1: [self.disks("a")], 2: [self.disks("b")], 3: [[], "--witness", folder]}
+        running = {1: self.serve(1, *starts[1])}
+        for host in (2, 3):
+            running[host] = self.serve(host, *starts[host], "--join", self.dfs("invite").strip())
+        self.assertIn("witness m3 votes", running[3].out)
+        self.assertIn(b"m3 is a witness", self.run_dfs("retire", "m3").stderr)
+        traffic = self.traffic(1)
+
+        for host, other in ((3, 1), (1, 2), (2, 1)):
+            self.until(lambda: self.status()["health"]["survives"]["without_pause"]["machines"], "a spare machine")
+            self.power_off(running[host])
+            self.assert_whole(traffic, other)
+            if host != 2:
+                running[host] = self.serve(host, *starts[host])
+        self.assertFalse(Path(folder, CHUNKS).exists())
+
     def test_all_machines_move(self):
         """When every machine has a new address, each is told once where the other is."""
         first = self.serve(1, self.disks("a"))

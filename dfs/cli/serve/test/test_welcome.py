@@ -72,6 +72,7 @@ class WelcomeTests(SynchronousTestCase):
         health = assess(served(scheme=CODED, files=[]))
         found = welcome.document(URLS, {"nasa-1": "/mnt/1"}, health, CODED)
         self.assertRegex(found.pop("survives"), "^Files have the erasure code 2\\+2 .* the loss of any two disks")
+        self.assertIsNone(found.pop("machine_safe_room"))
         self.assertEqual(found, {"urls": URLS, "disks": {"nasa-1": "/mnt/1"}, "scheme": "2+2", "room": 190})
         self.assertEqual(welcome.document(URLS, {}, evolve(health, room=None), CODED)["room"], 0)
 

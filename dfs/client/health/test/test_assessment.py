@@ -253,7 +253,7 @@ class RoomTests(SynchronousTestCase):
             ("aaaa", "1111", (120,) * 4, THREE, 40),
             ("abcd", "1234", (100,) * 4, CODED, 200),
             ("abcd", "1234", (100,) * 4, Scheme(4, 2), 133),
-            ("aaabc", "12345", (900, 900, 900, 10, 10), CODED, 20),
+            ("aaabc", "12345", (900, 900, 900, 10, 10), CODED, 40),
         ):
             disks = facts(hosts=hosts, drives=drives).layout.disks
             disks = [evolve(disk, free=room) for disk, room in zip(disks, rooms, strict=True)]

@@ -87,8 +87,8 @@ class SmallMachineTests(UnequalCase):
         self.assertRegex(full.effect, "fewer copies, about .* fit in all. New files would not survive")
 
     @slow
-    def test_equal_disks_keep_their_quorum(self):
-        """Of two disks that fill together, the one that is full first is still waited for."""
+    def test_filled_by_another_program(self):
+        """One of two disks that is filled stops no upload.  When both are, the quorum is two again."""
         nas = self.machine(2)
         first, second = nas.drives.values()
         first.files.fill(60 << 20)
