@@ -62,6 +62,7 @@ from dfs.raft.run_loop import SPIN_DOWN_SECONDS
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.listening import server_endpoint
+from dfs.runtime.local_cluster import disk_of, is_witness
 from dfs.runtime.timeout import deadline
 
 _log = Logger()
@@ -394,6 +395,8 @@ class MetaServer(Service):
 
     def _why_not_lead(self, services: Services) -> str:
         """The reason why another member had better lead, or "" if there is none."""
+        if is_witness(disk_of(services.config.node)):
+            return "it is a witness"
         if is_slow(self._own_disk.sync_time(), services.roster, services.seconds()):
             return "its disk is slow"
         return ""
