@@ -157,10 +157,17 @@ class MoreTests(TrafficCase):
         (folder,) = self.disks("w")
         for words in ([], ["--join", "x", *self.disks("more")]):
             self.assertEqual(self.run_dfs("serve", "--witness", folder, *words).returncode, 2)
-        starts = {1: [self.disks("a")], 2: [self.disks("b")], 3: [[], "--witness", folder]}
-        running = {1: self.serve(1, *starts[1])}
+
+        def serve(host, *flags):
+            return (
+                self.serve(3, [folder], *flags, "--witness")
+                if host == 3
+                else self.serve(host, self.disks(str(host)), *flags)
+            )
+
+        running = {1: serve(1)}
         for host in (2, 3):
-            running[host] = self.serve(host, *starts[host], "--join", self.dfs("invite").strip())
+            running[host] = serve(host, "--join", self.dfs("invite").strip())
         self.assertIn("witness m3 votes", running[3].out)
         self.assertIn(b"m3 is a witness", self.run_dfs("retire", "m3").stderr)
         traffic = self.traffic(1)
@@ -170,7 +177,7 @@ class MoreTests(TrafficCase):
             self.power_off(running[host])
             self.assert_whole(traffic, other)
             if host != 2:
-                running[host] = self.serve(host, *starts[host])
+                running[host] = serve(host)
         self.assertFalse(Path(folder, CHUNKS).exists())
 
     def test_all_machines_move(self):
