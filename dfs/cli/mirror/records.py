@@ -32,6 +32,7 @@ REFUSALS = (BadRequest, FileExists, FileNotFound, Forbidden, UnknownRequest, Ver
 
 KEY_FILE = "backup.key"
 KEEP_KEY = "Copy it to another place now. Without it a restore brings the files, but no users and no keys."
+KEEP_ONLY_KEY = "Copy it to another place now. After a fire, nothing can be restored without it."
 
 
 EXAMPLES = """examples:
@@ -50,6 +51,7 @@ async def _add_to_target(
         target_of(options, Target(options.to)),
         folder=options.folder,
         key=key,
+        encrypt=options.encrypt,
         leave_out=options.leave_out,
         take_over=options.take_over,
         user=options.user,
@@ -60,10 +62,16 @@ async def _add_to_target(
     return list(done.messages), fields | {"messages": done.messages}
 
 
+def _usual_key_file(options: argparse.Namespace) -> str:
+    """The key's file if none is named.  An encrypted backup and a plain one do not share their key."""
+    is_of_other_kind = os.path.exists(KEY_FILE) and read_key(KEY_FILE).is_for_encryption != options.encrypt
+    return f"{options.name}-{KEY_FILE}" if is_of_other_kind else KEY_FILE
+
+
 async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     await check_buckets(client, options.leave_out)
-    path = options.backup_key
-    is_new = make_key_file(path, runtime)  # the key is on disk before the cluster uses it
+    path = options.backup_key or _usual_key_file(options)
+    is_new = make_key_file(path, runtime, options.encrypt)  # the key is on disk before the cluster uses it
     key = read_key(path).line()
     is_sent = not options.to
 
@@ -88,7 +96,7 @@ async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime
     but = f", without {', '.join(map(folder_title, options.leave_out))}" if options.leave_out else ""
     lines.insert(0, _added(options, f"all buckets and users{but}"))
     if is_new:
-        lines.append(f"A new backup key is in {path}. {KEEP_KEY}")
+        lines.append(f"A new backup key is in {path}. {KEEP_ONLY_KEY if options.encrypt else KEEP_KEY}")
     else:
         lines.append(f"It uses the backup key that is in {path} already. Keep a copy in another place.")
     fields |= {"name": options.name, "folder": ALL_BUCKETS, "backup_key": path, "new_key": is_new}
@@ -161,6 +169,8 @@ def _add_flags(parser: Parser) -> None:
     parser.add_argument("--all", action="store_true", help="copy all buckets, also future ones, and the users")
     text = f"with --all: the file with the key for a restore; it is made if it is missing (with --to: {KEY_FILE})"
     parser.add_argument("--backup-key", metavar="FILE", help=text)
+    text = "with --all and --to: encrypt the files and settings; their names and sizes stay visible"
+    parser.add_argument("--encrypt", action="store_true", help=text)
     parser.add_argument("--user", default="", help="who may run it besides admins; needs read and list on the folder")
     parser.add_argument(
         "--alarm-after",
@@ -176,9 +186,11 @@ def _check_add(options: argparse.Namespace) -> None:
     check_scope(options, "photos")
     if options.backup_key and not options.all:
         raise UsageError("--backup-key works only with --all", "the copy of one bucket has no users")
-    if options.all and options.to:
-        options.backup_key = options.backup_key or KEY_FILE
-    if options.all and not options.backup_key:
+    if options.encrypt and not (options.all and options.to):
+        raise UsageError(
+            "--encrypt works only with --all and --to", "--leave-out spares the buckets that you do not want"
+        )
+    if options.all and not (options.backup_key or options.to):
         raise UsageError("--all needs a file for the key that encrypts the users", f"add --backup-key {KEY_FILE}")
     if options.leave_out and not options.all:
         raise UsageError("--leave-out works only with --all", "")

@@ -26,9 +26,7 @@ TEST_TIMEOUT = 90.0
 TEST_POLL_INTERVAL = 0.5
 
 READABLE = "The service can read every file. To prevent that, add the mirror with --encrypt."
-ENCRYPTED = (
-    "The files are encrypted, but their names and sizes stay visible. Without the backup key nothing can be restored."
-)
+ENCRYPTED = "The files are encrypted, but their names and sizes stay visible."
 OLDER_KEY = (
     "This key was made for a backup without encryption. A restore with it would accept such a backup in the place of "
     "this one, and `age` cannot read its file. A new key has neither weakness."

@@ -25,7 +25,7 @@ from dfs.client.sync.mirror.changed import ChangedNames
 from dfs.client.sync.mirror.locations import Location, stored_entry
 from dfs.client.sync.mirror.lost import lost_file
 from dfs.client.sync.mirror.sample import Sample, length_to_read
-from dfs.client.sync.mirror.state import STATE, StateDamaged
+from dfs.client.sync.mirror.state import STATE, OtherKey, StateDamaged
 from dfs.client.sync.mirror.views import SourceView
 from dfs.client.sync.route import READ_LENGTH
 from dfs.protocol.messages import BackupTest, Mirror, MirrorLag
@@ -86,7 +86,7 @@ async def _test_folder(copy: _Copy, paths: list[str]) -> tuple[int, list[str]]:
     folder = copy.mirror.folder
     try:
         state = await copy.location.load()
-    except StateDamaged:
+    except (StateDamaged, OtherKey):
         state = None
     if state is None or state.position < copy.mirror.position:  # a new target is like that until its round
         return (0, []) if copy.has_work else (1, [folder + STATE])

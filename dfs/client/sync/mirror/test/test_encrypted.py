@@ -7,6 +7,8 @@ from random import Random
 from attrs import evolve
 
 from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.mirror import targets
+from dfs.client.admin.mirror_targets import OLDER_KEY
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.mirrors import Target
 from dfs.client.sync.mirror.state import STATE, State
@@ -172,6 +174,21 @@ class RunnerTests(EncryptedCase):
         self.patch(mirror_requests, "STORED_TARGET_LEVEL", LEVEL + 1)
         self.assertRaises(PermissionDenied, self.run_once)
         self.assertEqual(self.service.objects(), {})
+
+    @slow
+    def test_command(self):
+        """--encrypt needs a target, takes a key of 0.6.0 with a warning, and gives no plain mirror its new key."""
+        self.patch(targets, "read_secret_key", lambda: "secret")
+        older = key_file(self, BackupKey(bytes(32)).line())
+        add = f"add other --all --backup-key {older} --encrypt"
+        self.assertIn("only with --all and --to", self.refusal(add))
+        self.assertRaises(BadRequest, self.mirror, f"add other --all --backup-key {self.key}")
+
+        added = self.mirror(f"{add} --to s3://backup/q --endpoint-url {self.service.url} --access-key key")
+        self.assertIn(OLDER_KEY, added["messages"])
+        self.mirror("run other --once")
+        self.mirror(f"restore s3://backup/q/a dfs:b --backup-key {older}")
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
 
     @slow
     def test_added_anew(self):
