@@ -26,6 +26,7 @@ VALUES: tuple[type, ...] = (FileInfo, Properties, Source)
 VALUES += (results.UploadResult, results.DownloadResult, Progress, many.Pair, many.Ended, FileEvent)
 VALUES += (results.SyncResult, results.Mismatch, mirrors.MirrorStatus, results.RoundResult, results.CheckResult)
 VALUES += (results.RestoreResult, results.LostResult, results.CopyTime, results.PruneResult)
+VALUES += (results.TrialResult,)
 VALUES += (m.Moment, history.Difference, history.UndoResult, m.Snapshot, m.Schedule, m.Version, Lock, m.Locking)
 
 COMMON = (

@@ -18,6 +18,7 @@ from dfs.client.results import (
     PruneResult,
     RestoreResult,
     RoundResult,
+    TrialResult,
 )
 from dfs.protocol import messages as m
 from dfs.protocol.security.logins import Login
@@ -255,6 +256,27 @@ class Mirrors(MirrorTargets):
         return await calls.restore_lost_files(
             self._context, copy, login, transfer, recorder, key, folder=folder, force=force, at=at
         )
+
+    async def try_restore(
+        self,
+        copy: str,
+        *,
+        key: str = "",
+        login: Login | str | None = None,
+        endpoint_url: str | None = None,
+        profile: str | None = None,
+        told: OnFileDone | None = None,
+    ) -> TrialResult:
+        """Read the users and a sample of files from a target, as `dfs mirror test` does.  It changes nothing.  Look at
+        ``has_passed`` of the result.  The other parameters are those of :meth:`restore_all`.
+
+        :param copy: the address of a target, or the name of a mirror that has a stored one.
+        :param told: is called for each bucket or file that cannot be read.
+        """
+        from dfs.client.sync import calls
+
+        transfer = calls.transfer_options(self._context, None, endpoint_url=endpoint_url, profile=profile)
+        return await calls.try_mirror(self._context, copy, key, login, transfer, calls.MirrorRecorder(told))
 
     async def times(
         self,

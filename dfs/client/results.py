@@ -265,6 +265,38 @@ class RestoreResult:
 
 
 @frozen
+class TrialResult:
+    """The trial of a restore.  ``target`` holds ``folder`` (``*`` for all buckets) as of ``time_ms``, which is None if
+    no round has ended.
+
+    :ivar buckets, files, bytes: what the target holds.
+    :ivar users: how many the backup key has opened, without admin.  None if they were not tried.
+    :ivar read_files, read_bytes: the sample that was read without an error.
+    :ivar read_in_part: of so many long files in it, only the beginning was read.
+    :ivar missing: the target lacks at least so many files that the mirror has recorded.
+    :ivar failed: how many buckets and files could not be read.  Each was named.
+    """
+
+    target: str
+    folder: str
+    time_ms: int | None
+    is_encrypted: bool
+    buckets: int
+    files: int
+    bytes: int
+    users: int | None
+    read_files: int
+    read_bytes: int
+    read_in_part: int
+    missing: int
+    failed: int
+
+    @property
+    def has_passed(self) -> bool:
+        return self.time_ms is not None and not self.failed and not self.missing
+
+
+@frozen
 class PruneResult:
     """How many files were ``deleted`` at a mirror's target, and how many that the source lacks are ``left`` there."""
 

@@ -5,6 +5,7 @@ records    add, list, remove, confirm and exempt
 targets    the flags of a stored target; change
 copying    run, check and prune
 restoring  restore, times and promote
+testing    test
 clusters   opens the clusters or the service that the flags name
 key_file   the file with the backup key
 """

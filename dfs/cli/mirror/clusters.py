@@ -90,7 +90,7 @@ def transfer_flags(parser: Parser, source: str) -> None:
 
 def _logins(options: argparse.Namespace) -> tuple[str | None, str | None]:
     """Return the login files that the flags name: for the cluster of the mirrored folder, and for that of the copy."""
-    reads_copy = options.action in ("restore", "times")
+    reads_copy = options.action in ("restore", "times", "test")
     return (None, options.source_login) if reads_copy else (options.source_login, options.target_login)
 
 

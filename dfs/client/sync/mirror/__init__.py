@@ -24,6 +24,7 @@ prune      deletes those, once the owner has seen them
 times      lists the earlier states of the copy
 address    the copy, and the file or folder in it, that the address of a restore names
 recover    promote and restore
+trial      tries a restore, from the target alone
 settings   a folder's settings, as the state keeps them
 marker     a folder's own mode, owner and time, as the state keeps them
 

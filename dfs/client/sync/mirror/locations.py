@@ -89,8 +89,8 @@ class FolderLocation:
         return await stored_entry(self.client, self.prefix, path)
 
     @asynccontextmanager
-    async def reading(self, client: BaseClient, path: str, listed: Entry) -> AsyncIterator[Read]:
-        """Open a file of the copy, to read it from its beginning into the cluster of ``client``."""
+    async def reading(self, path: str, listed: Entry) -> AsyncIterator[Read]:
+        """Open a file of the copy, to read it from its beginning."""
         async with await self.client.open(self.prefix + path) as file:
             yield file.read
 
@@ -222,12 +222,10 @@ class BucketLocation:
             return Entry(-1)  # like no file, so the copy or the delete is tried, and fails for this name alone
 
     @asynccontextmanager
-    async def reading(self, client: BaseClient, path: str, listed: Entry) -> AsyncIterator[Read]:
-        from dfs.client.sync.s3 import FromBucket
+    async def reading(self, path: str, listed: Entry) -> AsyncIterator[Read]:
+        from dfs.client.sync.s3 import open_download
 
-        use = self.setup
-        route = FromBucket(client, use.transfer, use.runtime, "", self.bucket, encryption=self.encryption)
-        async with route.download(path, listed) as download:
+        async with open_download(self.bucket, self.encryption, self.setup.transfer, path, listed) as download:
             yield partial(self.bucket.service.request, download.read)
 
     async def load(self, version: str = "") -> State | None:

@@ -207,7 +207,7 @@ class Repair:
 
     @asynccontextmanager
     async def _reading(self, path: str, listed: Entry) -> AsyncIterator[Read]:
-        async with self._location.reading(self._client, path, listed) as read:
+        async with self._location.reading(path, listed) as read:
 
             async def counted(length: int) -> bytes:
                 piece = await read(length)

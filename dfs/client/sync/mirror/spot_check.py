@@ -129,7 +129,7 @@ async def _is_same(copy: _Copy, path: str) -> bool:
 async def _begins_alike(copy: _Copy, path: str, theirs: Entry) -> bool:
     try:
         async with (
-            copy.location.reading(copy.source, path, theirs) as read,
+            copy.location.reading(path, theirs) as read,
             await copy.source.open(copy.mirror.folder + path) as file,
         ):
             for _ in range(0, length_to_read(theirs.size), READ_LENGTH):

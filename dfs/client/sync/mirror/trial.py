@@ -1,0 +1,176 @@
+"""The trial of a restore: reads what a restore would need, from the target alone, and changes nothing.
+
+It opens the users with the backup key, reads the state and the settings of every bucket, counts the files against what
+the mirror has recorded, and reads a sample of them.  No source is asked, so a file is proved by what the target has of
+it: its checksum, or the tags of its encryption.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from random import Random
+
+from attrs import evolve
+
+from dfs.client.errors import ChunkUnreadable, DFSError, FileNotFound, Unavailable
+from dfs.client.health.mirror_targets import address_of
+from dfs.client.health.words import count, shell_word
+from dfs.client.results import TrialResult
+from dfs.client.sync.compare import Entry
+from dfs.client.sync.mirror import census, exact_settings
+from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
+from dfs.client.sync.mirror.keys import load_with
+from dfs.client.sync.mirror.locations import BucketLocation, Location, open_location
+from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.recover import Inventory
+from dfs.client.sync.mirror.sample import Sample, length_to_read
+from dfs.client.sync.mirror.state import State
+from dfs.client.sync.route import READ_LENGTH
+from dfs.protocol.messages import ADMIN, ALL_BUCKETS
+from dfs.protocol.security.backup_keys import BackupKey, SavedUsers
+from dfs.runtime.errors import CommandFailed, UsageError
+
+NO_ROUND = "the mirror has not finished its first round, so files are missing"
+
+
+def is_name(text: str) -> bool:
+    """Whether this is the name of a mirror, and not the address of a target."""
+    return "/" not in text and ":" not in text
+
+
+async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialResult:
+    """Try a restore.  What is wrong with one bucket or file is told to the observer.  Raises DFSError, CommandFailed,
+    UsageError.
+
+    :param copy: the address of a target, which needs no cluster; or the name of a mirror that has a stored target.
+    """
+    if is_name(copy):
+        setup, copy = await _stored_target(setup, copy)
+    if key is not None:  # it must be proved, so the cluster's own key does not help
+        setup = evolve(setup, key=None)
+
+    async with open_location(setup, copy) as opened:
+        top, state = await load_with(opened, key, None, lambda location: location.load())
+        if state is None:
+            raise FileNotFound(f"no mirror has written to {top.title}", "give the target of the mirror")
+        return await _Trial(setup).run(top, state, key)
+
+
+async def _stored_target(setup: Setup, name: str) -> tuple[Setup, str]:
+    """The setup and the address of a mirror's stored target.  Raises UsageError if it has none.  The address that a
+    runner has reported is only suggested, because the caller's S3 keys would be sent there.
+    """
+    if setup.transfer.profile or setup.transfer.endpoint_url or setup.copy_login_file:
+        raise UsageError("a stored target has its own address and keys", "name the target, or leave those flags out")
+    async with setup.folder_cluster() as client:
+        await client.mirrors.find(name)
+        (status,) = (each for each in await client.mirrors.list() if each.name == name)
+    if not status.is_stored:
+        words = " ".join(map(shell_word, (address_of(status.target) or "TARGET", *status.target_flags)))
+        raise UsageError(f"the mirror {name} has no stored target", f"name its target: `dfs mirror test {words}`")
+    return await setup.for_target(name, "")
+
+
+class _Trial:
+    def __init__(self, setup: Setup) -> None:
+        self._setup = setup
+        self._sample: Sample[tuple[Location, str, str, Entry]] = Sample(Random(setup.runtime.entropy(16)))
+        self._counts: Counter[str] = Counter()
+
+    async def run(self, top: Location, state: State, key: BackupKey | None) -> TrialResult:
+        is_encrypted = isinstance(top, BucketLocation) and top.encryption is not None
+        saved: SavedUsers | None = None
+        if state.folder == ALL_BUCKETS:
+            catalog = Catalog.of(state, top.title)
+            if key is not None:
+                saved = await self._setup.runtime.threads.run(key.open, catalog.sealed_users)
+            for folder in catalog.buckets:
+                await self._try_bucket(top.below(path_of(folder)), folder)
+        elif key is not None and not is_encrypted:
+            raise UsageError(f"{top.title} is the copy of one bucket, which has no backup key", "leave the key out")
+        else:
+            await self._count_files(top, state)
+
+        for location, folder, path, entry in self._sample.drawn():
+            await self._try_file(location, folder, path, entry)
+
+        counts = self._counts
+        return TrialResult(
+            target=top.title,
+            folder=state.folder,
+            time_ms=state.position_ms if state.position else None,
+            is_encrypted=is_encrypted,
+            buckets=counts["buckets"],
+            files=self._sample.offered,
+            bytes=counts["bytes"],
+            users=None if saved is None else sum(each.user != ADMIN for each in saved.accounts),
+            read_files=counts["read_files"],
+            read_bytes=counts["read_bytes"],
+            read_in_part=counts["read_in_part"],
+            missing=counts["missing"],
+            failed=counts["failed"],
+        )
+
+    def _fail(self, name: str, error: DFSError) -> None:
+        self._counts["failed"] += 1
+        self._setup.observer.failed(name, error)
+
+    async def _try_bucket(self, location: Location, folder: str) -> None:
+        try:
+            state = await location.load()
+            if state is None or state.folder != folder:
+                raise CommandFailed("the mirror has not copied it, or its record at the target is gone")
+            if state.settings:  # else it was deleted, and a restore passes over it
+                exact_settings.stored_in(state.settings)
+                await self._count_files(location, state)
+        except Unavailable:
+            raise
+        except DFSError as error:
+            self._fail(title_of(folder), error)
+        except CommandFailed as error:
+            self._fail(title_of(folder), DFSError(error.message, error.hint))
+
+    async def _count_files(self, location: Location, state: State) -> None:
+        """Compare the names of one bucket's copy with the mirror's record, and offer its files to the sample."""
+        inventory = Inventory(state)
+        async for path, entry in inventory.count(location.listing()):
+            if census.is_file(path):
+                self._sample.offer((location, state.folder, path, entry), entry.size)
+                self._counts["bytes"] += entry.size
+                self._setup.observer.compared(self._sample.offered)
+
+        title = title_of(state.folder)
+        self._counts["buckets"] += bool(state.folder)
+        if not state.position:
+            self._fail(title, DFSError(NO_ROUND, "try again when `dfs mirror list` says that it is current"))
+        if missing := inventory.missing():
+            self._counts["missing"] += missing
+            hint = "unless a round is deleting files just now, `dfs mirror check --repair` copies them again"
+            self._setup.observer.warn(f"the copy of {title} lacks at least {count(missing, 'file')}", hint)
+
+    async def _try_file(self, location: Location, folder: str, path: str, listed: Entry) -> None:
+        wanted = length_to_read(listed.size)
+        try:
+            await _read(location, path, listed, wanted)
+        except Unavailable:
+            raise
+        except DFSError as error:
+            present = await location.lookup(path)
+            is_replaced = present is None or _version_of(present) != _version_of(listed)
+            if not is_replaced or (present and present.size < 0):  # else a running mirror has changed it meanwhile
+                self._fail(folder + path, error)
+            return
+        self._counts.update(read_files=1, read_bytes=wanted, read_in_part=wanted < listed.size)
+
+
+def _version_of(entry: Entry) -> object:
+    return entry.info.file_id if entry.info else entry.etag
+
+
+async def _read(location: Location, path: str, listed: Entry, wanted: int) -> None:
+    """Read so many bytes of a file.  The location verifies them.  Raises DFSError."""
+    async with location.reading(path, listed) as read:
+        for offset in range(0, wanted, READ_LENGTH):
+            length = min(READ_LENGTH, wanted - offset)
+            if len(await read(length)) != length:
+                raise ChunkUnreadable("its copy is shorter than the target lists it")
