@@ -97,13 +97,13 @@ async def back_again(env: Environment) -> None:
 
 
 async def not_dead(env: Environment) -> None:
-    """A disk that is full, silent or in maintenance does not lower the write quorum."""
+    """A disk that is silent or in maintenance does not lower the write quorum.  One that is small and full does."""
     await _begin(env)
     second = env.cluster.chunks["chunk-2"]
     capacity = second.host.disk.capacity
     second.host.disk.capacity = 1 << 20
     await env.sleep(7.0)
-    await refused(env.put("full"), DFSError)
+    await env.put("full")
     second.host.disk.capacity = capacity
     await env.sleep(7.0)
     second.kill()

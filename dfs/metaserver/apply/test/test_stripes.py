@@ -4,6 +4,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands as c
+from dfs.metaserver.apply.chunks import stripes
 from dfs.metaserver.apply.table import level_needed
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.test.bench import Bench, NodeStates, sha
@@ -90,7 +91,9 @@ class StripeTests(StripeCase):
         self.assert_refused(evolve(command, shards=(*command.shards[:3], WrittenShard(sha(7), 7, 1))))
 
     def test_machines(self):
-        """A machine with more shards than the policy allows stops the commit (S68)."""
+        """The leader may allocate more shards to a machine than the policy says, but not below its level (S68)."""
+        self.assertEqual(self.commit(self.written((1, 2, 3, 5))), CommitOutcome.COMMITTED)
+        self.patch(stripes, "CROWDING_LEVEL", stripes.CROWDING_LEVEL + 1)
         self.assert_refused(self.written((1, 2, 3, 5)))
 
     def test_node_leaves(self):
@@ -153,11 +156,12 @@ class ReservedStripeTests(StripeCase):
 
     def test_each_alone(self):
         """A file whose shards are refused leaves nothing, and takes no other along (S68)."""
-        crowded = self.file(1, (1, 2, 3, 5))
-        self.assertEqual(self.create(self.file(), crowded, self.file(2)), ["FINISHED", "STALE", "FINISHED"])
+        self.bench.do(c.DrainNode(3))
+        leaving = self.file(1, (1, 2, 3, 5))
+        self.assertEqual(self.create(self.file(), leaving, self.file(2)), ["FINISHED", "STALE", "FINISHED"])
         head = self.bench.machine.head
         self.assertEqual((head.files, head.chunks, head.uploads, queries.short_page(self.store)), (2, 2, 0, []))
-        self.assertTrue(self.bench.do(c.AbandonReserved(crowded.reserved.file_id, (1, 2, 3, 5))).in_time)
+        self.assertTrue(self.bench.do(c.AbandonReserved(leaving.reserved.file_id, (1, 2, 3, 5))).in_time)
 
     def test_not_as_granted(self):
         """Another generation, length, index or scheme, or a missing shard, makes no file (S68)."""

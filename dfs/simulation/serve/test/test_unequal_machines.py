@@ -4,8 +4,10 @@ from collections import Counter
 
 from dfs.cli.commands.status import health_document, witness_lines
 from dfs.cli.serve import welcome
+from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.levels import LEVEL_8, WITNESS_LEVEL
 from dfs.protocol.messages import ProblemKind
+from dfs.protocol.redundancy import Scheme
 from dfs.runtime.local_cluster import disk_of, is_witness, machine_of
 from dfs.serve import members
 from dfs.serve.metadata_disk import why_no_vote
@@ -65,9 +67,23 @@ class SmallMachineTests(UnequalCase):
         self.assertEqual(({machines for _, machines in self.schemes()}, self.health().problems), ({1}, ()))
 
     @slow
+    def test_conversion(self):
+        """Copies that lie on one machine are coded there.  Those that survive its loss stay while the other is full."""
+        self.machine(4)
+        small = self.small_machine(2)
+        self.ask(lambda client: client.folders.set_redundancy("", Scheme.copies(3)))
+        self.write("files/spread", CODED)
+        self.fill(small, 30 << 20)
+        self.write("files/crowded", CODED)
+        self.ask(lambda client: client.folders.set_redundancy("", Scheme(2, 2)))
+        self.wait()
+        found = self.schemes()
+        self.assertEqual((found["2+2", 0], found["2+2", 1]), (1, 0))
+
+    @slow
     def test_small_third_machine(self):
-        """It does not raise the copies, is told a better use, and stops no upload while it is full and a large one is
-        off."""
+        """It does not raise the copies, is told a better use, and neither ends the trash nor stops uploads while
+        it is full and a large one is off."""
         self.machine(1)
         second = self.machine(1)
         small = self.small_machine(1)
@@ -76,13 +92,14 @@ class SmallMachineTests(UnequalCase):
         self.assertIn("better with `dfs serve --witness`", health.advice[0].reason)
 
         self.do(self.owner.delete(second, "files/00"))
-        self.fill(small, 60 << 20)
+        self.fill(small, watermarks_of(SMALL).trash - (1 << 20))
         self.assertEqual(self.health().problems, ())
         second.cut_power()
-        self.wait(2 * DEAD_AFTER)
-        self.store()
         self.wait(4 * DEAD_AFTER)
-        self.assertEqual(self.do(self.owner.erased()), [])
+        self.assertEqual((self.do(self.owner.erased()), self.health().trash.threat), ([], None))
+
+        self.fill(small, 60 << 20)
+        self.store()
         full = next(each for each in self.health().problems if each.kind is ProblemKind.FULL)
         self.assertRegex(full.effect, "fewer copies, about .* fit in all. New files would not survive")
 
