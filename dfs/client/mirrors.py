@@ -172,7 +172,7 @@ class Mirrors(MirrorTargets):
         be repeated.  Look at ``is_complete`` of the result.  Warnings go to Twisted's log.
         A cluster that has users or buckets of its own gets only files.
 
-        :param copy: ``s3://BUCKET/PREFIX``, or ``dfs:FOLDER``.
+        :param copy: ``s3://BUCKET/PREFIX``, ``dfs:FOLDER``, or the name of a mirror that has a stored target.
         :param key: the backup key that :meth:`add_all` returned.  Without it the users do not come back, and an
             encrypted copy opens only in the cluster of its mirror.
         :param login: for the cluster that has the copy, unless that is this one.

@@ -152,6 +152,8 @@ def mirror_line(mirror: dict[str, Any]) -> str:
     where = folder_title(mirror["folder"]) + (f" to {mirror['target']}" if mirror["target"] else "")
     if mirror.get("is_encrypted"):
         where += ", encrypted"
+    elif mirror.get("is_stored") and mirror["target"].startswith("s3://"):
+        where += ", not encrypted"
     if machine := mirror.get("machine"):
         where += f", run by {machine}"
     return printable(f"{mirror['name']} ({where}): " + "; ".join(filter(None, (*parts, mirror["problem"]))))

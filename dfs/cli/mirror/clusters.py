@@ -4,25 +4,29 @@ from __future__ import annotations
 
 import argparse
 import os
-import re
 from collections.abc import Callable
 from functools import partial
 
+from attrs import evolve
+
 from dfs.cli import flags
 from dfs.cli.command import Parser
+from dfs.cli.commands.user import read_secret_key
 from dfs.cli.connect import folder_login, meta_addresses, open_client
-from dfs.cli.errors import CommandFailed
+from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.sync import Printer, service_flags, transfer_options
 from dfs.client import logins
 from dfs.client.api import Client
 from dfs.client.folders import under
 from dfs.client.sync.mirror.options import (
+    MIRROR_NAME,
     Setup,
     check_location,
     check_logins,
     prefix_of,
 )
-from dfs.client.sync.options import SCHEME
+from dfs.client.sync.options import SCHEME, ServiceKeys
+from dfs.codec.text import pasted
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import META
 from dfs.runtime.settings import Settings
@@ -52,12 +56,12 @@ def setup_of(
 ) -> Setup:
     folder, copy = (partial(_client, options, settings, runtime, own, path) for path in _logins(options))
     _, path = _logins(options)
-    transfer = transfer_options(options, settings)
+    transfer = evolve(transfer_options(options, settings), keys=getattr(options, "service_keys", None))
     return Setup(runtime, folder, copy, printer, transfer, copy_login_file=os.path.abspath(path) if path else "")
 
 
 def _name(text: str) -> str:
-    if not re.fullmatch(r"[A-Za-z0-9][\w.-]{0,63}", text, re.ASCII):
+    if not MIRROR_NAME.fullmatch(text):
         raise argparse.ArgumentTypeError(f"{text!r} cannot name a mirror; use up to 64 letters, digits, _, . and -")
     return text
 
@@ -88,6 +92,32 @@ def transfer_flags(parser: Parser, source: str) -> None:
     service_flags(parser)
 
 
+def key_flags(parser: Parser) -> None:
+    """Declare the flags that give the keys of an S3 service without a profile."""
+    add = parser.add_argument
+    add("--access-key", type=pasted, metavar="KEY", help="for s3://; its secret is asked for, or read from stdin")
+    add("--region", help="with --access-key: the region of the service, if it needs one")
+
+
+def read_secret(options: argparse.Namespace) -> str:
+    """Read the secret of --access-key, or return "" without that flag.  Raises UsageError."""
+    if options.access_key is None:
+        return ""
+    if not (secret := read_secret_key()):
+        raise UsageError("no secret key was read", "type it when asked, or give it on stdin with < FILE")
+    return secret
+
+
+def read_service_keys(options: argparse.Namespace) -> None:
+    """Put the keys of :func:`key_flags` into ``options.service_keys``.  Raises UsageError."""
+    if options.access_key is None and options.region:
+        raise UsageError("--region works only with --access-key", "a profile has its own region")
+    if options.access_key is not None:
+        if options.profile:
+            raise UsageError("--access-key does not go with --profile", "choose one")
+        options.service_keys = ServiceKeys(options.access_key, read_secret(options), options.region or "")
+
+
 def _logins(options: argparse.Namespace) -> tuple[str | None, str | None]:
     """Return the login files that the flags name: for the cluster of the mirrored folder, and for that of the copy."""
     reads_copy = options.action in ("restore", "times", "test")
@@ -101,4 +131,5 @@ def check_sides(options: argparse.Namespace, words: str, may_be_one: bool = Fals
     :param may_be_one: the copy may lie in the command's own cluster.
     """
     folder, copy = _logins(options)
-    check_logins(options.target, transfer_options(options), bool(copy), bool(folder) or may_be_one, words)
+    transfer = evolve(transfer_options(options), keys=getattr(options, "service_keys", None))
+    check_logins(options.target, transfer, bool(copy), bool(folder) or may_be_one, words)

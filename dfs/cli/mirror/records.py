@@ -14,9 +14,9 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.commands.status import folder_title, mirror_line
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
-from dfs.cli.mirror.clusters import name_flag
+from dfs.cli.mirror.clusters import name_flag, read_secret
 from dfs.cli.mirror.key_file import make_key_file, read_key
-from dfs.cli.mirror.targets import check_buckets, given_flags, parse_bucket, read_secret, target_flags, target_of
+from dfs.cli.mirror.targets import check_buckets, given_flags, parse_bucket, target_flags, target_of
 from dfs.cli.output import count, print_json, printable
 from dfs.client.admin.mirror_targets import Target
 from dfs.client.admin.mirrors import ALARM_AFTER
@@ -196,7 +196,7 @@ def _check_add(options: argparse.Namespace) -> None:
         raise UsageError("--leave-out works only with --all", "")
     if not options.to and (given := given_flags(options)):
         raise UsageError(f"{given[0]} works only with --to", "name the target with --to")
-    read_secret(options)
+    options.secret_key = read_secret(options)
 
 
 def check_scope(options: argparse.Namespace, example: str) -> None:

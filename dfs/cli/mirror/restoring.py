@@ -15,7 +15,16 @@ from dfs.cli.confirm import yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.files.past import TIMES
 from dfs.cli.history import shared
-from dfs.cli.mirror.clusters import AGAIN, check_sides, parse_folder, parse_place, setup_of, transfer_flags
+from dfs.cli.mirror.clusters import (
+    AGAIN,
+    check_sides,
+    key_flags,
+    parse_folder,
+    parse_place,
+    read_service_keys,
+    setup_of,
+    transfer_flags,
+)
 from dfs.cli.mirror.key_file import read_key
 from dfs.cli.mirror.records import check_scope
 from dfs.cli.output import Bar, count, print_json, printable, show_time
@@ -24,6 +33,7 @@ from dfs.client.api import Client
 from dfs.client.sync.mirror import recover
 from dfs.client.sync.mirror.options import (
     Setup,
+    names_mirror,
     prefix_of,
 )
 from dfs.client.sync.mirror.restore_all import restore_all
@@ -36,8 +46,8 @@ from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 
 EXAMPLES = """examples:
-  dfs mirror restore s3://backup --lost                                   the files that cannot be read
-  dfs mirror restore s3://backup/photos/2026/a.jpg dfs:found --at 2d      one file or folder, as of a time
+  dfs mirror restore cloud --lost                                         the files that cannot be read
+  dfs mirror restore cloud/photos/2026/a.jpg dfs:found --at 2d            one file or folder, as of a time
   dfs mirror restore s3://backup/photos dfs:photos                        one bucket
   dfs mirror restore s3://backup --all --backup-key backup.key            everything"""
 IN_THE_TRASH = "The trash or the history may still keep the damaged files. `dfs fsck` says how to erase them."
@@ -74,7 +84,7 @@ async def promote(client: Client, options: argparse.Namespace, settings: Setting
 
 async def restore(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     printer = Printer(options.json, bar)
-    setup = setup_of(options, settings, runtime, printer)
+    setup, options.target = await setup_of(options, settings, runtime, printer).for_copy(options.target)
     if options.lost:
         return await _restore_lost(options, setup, printer)
     if options.all:
@@ -129,7 +139,8 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
 
 async def times(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     setup = setup_of(options, settings, runtime, Printer(options.json, bar))
-    found = await copy_times(setup, options.target, options.every, _key(options))
+    setup, address = await setup.for_copy(options.target)
+    found = await copy_times(setup, address, options.every, _key(options))
     if options.json:
         for each in found:
             print_json(asdict(each) | {"time": show_time(each.time_ms)})
@@ -145,6 +156,8 @@ async def times(options: argparse.Namespace, settings: Settings, runtime: Runtim
 
 def _address(text: str) -> str:
     """Check the address of a copy, or of a file or folder in one, for argparse."""
+    if names_mirror(text):
+        return text
     if not text.startswith(SCHEME):
         return parse_place(text)
     folder = parse_folder(text)
@@ -160,7 +173,7 @@ def _promote_flags(parser: Parser) -> None:
 def _restore_flags(parser: Parser) -> None:
     parser.epilog = EXAMPLES
     add = parser.add_argument
-    add("target", metavar="copy", type=_address, help="the target of the mirror, or a bucket, folder or file in it")
+    add("target", metavar="copy", type=_address, help="the name or the target of a mirror; /PATH may follow")
     text = f"the folder of this cluster that gets it, as {SCHEME}FOLDER, unless --all or --lost is given"
     add("folder", nargs="?", type=parse_folder, help=text)
     add("--lost", action="store_true", help="restore only the files that cannot be read, and check their digests")
@@ -178,6 +191,7 @@ def _restore_flags(parser: Parser) -> None:
     text = "restore a folder that had object lock into one that does not lock new files"
     add("--without-locks", action="store_true", help=text)
     yes_flag(parser)
+    key_flags(parser)
     transfer_flags(parser, "the cluster that has the copy")
 
 
@@ -198,20 +212,23 @@ def _check_restore(options: argparse.Namespace) -> None:
         raise UsageError("--first works only with --all", "it chooses the order of the buckets")
     if options.old_keys and not (options.at and options.backup_key and options.rights):
         raise UsageError("--old-keys works only with --at, --backup-key and --rights", "")
+    read_service_keys(options)
     check_sides(options, "--from FILE", may_be_one=options.at is not None or options.all or options.lost)
 
 
 def _times_flags(parser: Parser) -> None:
     add = parser.add_argument
-    add("target", metavar="copy", type=_address, help="the target of the mirror, or a bucket in it")
+    add("target", metavar="copy", type=_address, help="the name or the target of a mirror; /BUCKET may follow")
     add("--every", action="store_true", help="list every round, not one an hour for a day and then one a day")
     add("--backup-key", metavar="FILE", help="opens an encrypted backup")
     add("--from", dest="source_login", metavar="FILE", help="a file with a login for the cluster that has the copy")
     parser.set_defaults(replication=None, checksum=False, target_login=None, parallel=None)
+    key_flags(parser)
     service_flags(parser)
 
 
 def _check_times(options: argparse.Namespace) -> None:
+    read_service_keys(options)
     check_sides(options, "--from FILE", may_be_one=True)
 
 

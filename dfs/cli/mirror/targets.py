@@ -11,10 +11,9 @@ from attrs import evolve
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.status import folder_title
-from dfs.cli.commands.user import read_secret_key
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
-from dfs.cli.mirror.clusters import name_flag
+from dfs.cli.mirror.clusters import name_flag, read_secret
 from dfs.cli.output import printable
 from dfs.client.admin.mirror_targets import MIN_RATE_LIMIT, Target
 from dfs.client.api import Client
@@ -80,13 +79,6 @@ def given_flags(options: argparse.Namespace) -> list[str]:
     return [f"--{name.replace('_', '-')}" for name in names]
 
 
-def read_secret(options: argparse.Namespace) -> None:
-    """Read the secret of --access-key into ``options.secret_key``.  Raises UsageError."""
-    options.secret_key = "" if options.access_key is None else read_secret_key()
-    if options.access_key is not None and not options.secret_key:
-        raise UsageError("no secret key was read", "type it when asked, or give it on stdin with < FILE")
-
-
 def target_of(options: argparse.Namespace, former: Target) -> Target:
     """Change a target by the flags that were given."""
     given = {name: value for name in FIELDS if (value := getattr(options, name)) is not None}
@@ -138,7 +130,7 @@ def _check_change(options: argparse.Namespace) -> None:
         raise UsageError("nothing is to be changed", "give a flag, such as --access-key or --leave-out")
     if {*options.leave_out} & {*options.include}:
         raise UsageError("--leave-out and --include name the same bucket", "choose one")
-    read_secret(options)
+    options.secret_key = read_secret(options)
 
 
 CHANGE = Command(change, _change_flags, _check_change)

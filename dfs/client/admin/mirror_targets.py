@@ -25,7 +25,7 @@ DEFAULT_KEEP = 30 * 86400.0  # seconds for which a folder keeps replaced and del
 TEST_TIMEOUT = 90.0
 TEST_POLL_INTERVAL = 0.5
 
-READABLE = "The service can read every file. To prevent that, add the mirror with --encrypt."
+READABLE = "The service can read every file. To prevent that, add a mirror with --all and --encrypt."
 ENCRYPTED = "The files are encrypted, but their names and sizes stay visible."
 OLDER_KEY = (
     "This key was made for a backup without encryption. A restore with it would accept such a backup in the place of "

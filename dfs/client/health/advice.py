@@ -909,13 +909,15 @@ def repair_copy(mirrors: Iterable[MirrorStatus]) -> Iterator[Advice]:
 
 def restore_lost(mirrors: Iterable[MirrorStatus]) -> tuple[Advice, ...]:
     """The advice to bring unreadable files back from these mirrors, if one has a copy."""
-    usable = [each for each in mirrors if each.copied_up_to_ms is not None and address_of(each.target)]
+    usable = [each for each in mirrors if each.copied_up_to_ms is not None]
+    usable = [each for each in usable if each.is_stored or address_of(each.target)]
     whole = [each for each in usable if each.folder == ALL_BUCKETS]
+    whole.sort(key=lambda each: bool(each.left_out))
     reason = "This replaces only files that cannot be read, and checks each against its recorded digest."
     lines = []
     for mirror in (whole[:1] or usable)[:MAX_COMMANDS]:
-        address = address_of(mirror.target)
-        flags = mirror.target_flags
+        address = mirror.name if mirror.is_stored else address_of(mirror.target)
+        flags = () if mirror.is_stored else mirror.target_flags
         if address.startswith("dfs:") and "--from" not in flags:  # the mirror runs at the second site
             flags = ("--from", SECOND_LOGIN)
         lines.append(("dfs", "mirror", "restore", address, "--lost", *flags))

@@ -293,12 +293,15 @@ async def prune_mirror(
         return await prune(setup, name, target, ask, **options)
 
 
-def _reading_setup(
+async def _reading_setup(
     context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, recorder: Recorder
-) -> Setup:
-    """The setup of a call that reads a copy.  Without a login, a copy in a cluster lies in the caller's own."""
+) -> tuple[Setup, str]:
+    """The setup and address of a call that reads a copy.  Without a login, a copy in a cluster lies in the caller's
+    own.
+    """
     check_logins(copy, transfer, bool(login), True, "login")
-    return Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)
+    setup = Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)
+    return await setup.for_copy(copy)
 
 
 def _parsed(key: str) -> BackupKey | None:
@@ -326,7 +329,7 @@ async def restore_mirror(
     with _as_dfs_errors():
         if rights is not None and not callable(rights):
             raise UsageError("rights is a function that approves them", "`lambda names: True` approves all")
-        setup = _reading_setup(context, copy, login, transfer, recorder)
+        setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
         parsed = _parsed(key)
         folders = [under(each) for each in ([first] if isinstance(first, str) else first)]
         return await restore_all(setup, copy, parsed, force, at, approve if rights else None, old_keys, folders, ready)
@@ -343,7 +346,7 @@ async def restore_folder(
     **options: Any,
 ) -> RestoreResult:
     with _as_dfs_errors():
-        setup = _reading_setup(context, copy, login, transfer, recorder)
+        setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
         done = await restore(setup, copy, folder, key=_parsed(key), **options)
     return RestoreResult(done.time_ms, 0, 0, recorder.failures, done.missing)
 
@@ -358,7 +361,7 @@ async def restore_lost_files(
     **options: Any,
 ) -> LostResult:
     with _as_dfs_errors():
-        setup = _reading_setup(context, copy, login, transfer, recorder)
+        setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
         return await restore_lost(setup, copy, key=_parsed(key), **options)
 
 
@@ -379,6 +382,5 @@ async def mirror_times(
     context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, every: bool, key: str
 ) -> list[CopyTime]:
     with _as_dfs_errors():
-        return await copy_times(
-            _reading_setup(context, copy, login, transfer, MirrorRecorder()), copy, every, _parsed(key)
-        )
+        setup, copy = await _reading_setup(context, copy, login, transfer, MirrorRecorder())
+        return await copy_times(setup, copy, every, _parsed(key))

@@ -90,6 +90,8 @@ class BucketHunt:
         if dice.chance(0.6):
             self.sites.draw_fault(step, Dice(self._world.random(f"fault {step}")))
         await event(self, dice)
+        if (leaving := Dice(self._world.random(f"left out {step}"))).chance(0.12):
+            await self._leave_out_for_a_while(leaving)
         await self.sites.sleep(dice.pick(PAUSES))
 
     # ---- events
@@ -144,6 +146,25 @@ class BucketHunt:
             login = dice.pick(working)
             await dice.pick((self._files.users.revoke, self._files.users.remove))(login.user)
             self._logins[login] = False
+
+    async def _leave_out_for_a_while(self, dice: Dice) -> None:
+        """Leave a bucket out, perhaps during its round.  The mirror must catch up without it, and copy nothing new of
+        it.  The restore at the end shows whether it is copied again afterwards.
+        """
+        bucket = dice.pick(BUCKETS)
+        self._world.note(f"{bucket} is left out")
+        self.events["left out"] += 1
+        await self._write_to(bucket, dice)
+        await self.sites.sleep(dice.between(0.0, POLL_INTERVAL))
+        await self._files.mirrors.leave_out(NAME, [bucket])
+
+        name = f"new{next(self._numbers)}"
+        self._contents[bucket + name] = b"left out"
+        await self._files.upload(b"left out", bucket + name, replication=1)
+        await self._catch_up()
+        copied = await paths_of(self.sites.copies, COPY + path_of(bucket))
+        self.sites.check(name not in copied, f"{bucket} is left out, and was copied")
+        await self._files.mirrors.leave_out(NAME, include=[bucket])
 
     async def _start_daily(self, dice: Dice) -> None:
         """Switch everything off and on until the source lists none of its present runs, while most buckets stay quiet.

@@ -4,6 +4,7 @@
 
     drives     a drive, and the operating system of a machine with its mount points
     launcher   runs each server as a simulated host on its drive
+    runners    stands in for the processes of mirrors
     machines   a machine that boots, serves, and loses power
     switch     the links between the machines, which can be cut
     changes    what was acknowledged, and whether a served state shows it
@@ -21,6 +22,7 @@
     mix        what a seed draws before it begins
     rest       the owner follows the advice until the cluster is at rest
     clones     the owner tries a clone, and unplugs it
+    mirrors    checks that one machine runs a mirror, and that another takes it over
     decisions  counts the reasons for which the product erases or chooses
     hunt       runs the steps of a seed, and checks the end
 """

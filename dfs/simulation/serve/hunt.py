@@ -22,7 +22,7 @@ from dfs.protocol.values import MIN_CHUNK_SIZE
 from dfs.raft.core import OtherHistory
 from dfs.runtime.local_cluster import CHUNKS
 from dfs.simulation.checks.logs import LogCheck
-from dfs.simulation.serve import decisions, events, images, unequal
+from dfs.simulation.serve import decisions, events, images, mirrors, unequal
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.holdings import gives_file, is_shut_out
@@ -47,6 +47,7 @@ PAUSES = (0.05, 0.5, 3.0, 3.0, 5.0, 1.5 * DEAD_AFTER)
 LENGTHS = (100, 100, 70_000)
 SLOW_LENGTH = 2 * MIN_CHUNK_SIZE + 100
 MAX_MEMBER_NAMES = 12
+MIRROR_CHANCE = 0.25
 
 
 class Hunt:
@@ -100,6 +101,9 @@ class Hunt:
         self.world.note(f"mix: {mix}")
         try:
             await self._begin(mix, dice)
+            if has_mirror := is_ordinary and Dice(self.world.random("mirror")).chance(MIRROR_CHANCE):
+                self.events["a target is stored"] += 1
+                await mirrors.store_target(self.owner)
             for step in range(STEPS):
                 await self._step(step, mix)
             await self.finish(dice.chance(0.5), partial(self._work, dice=dice, delete_chance=0.8))
@@ -111,6 +115,8 @@ class Hunt:
                 await unequal.switch_each_off(self.owner)
             if health := await self.owner.health():
                 self.operations["discard"] += await self.owner.discard(health)
+            if has_mirror:
+                self.events["a mirror is taken over"] += await mirrors.check_takeover(self.owner)
         except (AssertionError, DFSError) as error:
             self._violations.append(f"{type(error).__name__}: {error}")
 

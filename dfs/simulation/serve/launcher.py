@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from attrs import evolve, frozen
+from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.server import ChunkServer
@@ -16,9 +17,10 @@ from dfs.metaserver.server import MetaServer
 from dfs.raft.config import NodeConfig
 from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import LocalServers, Runtime
-from dfs.serve.launching import Start
+from dfs.serve.launching import MIRROR, Start
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
 from dfs.simulation.serve.drives import ROOT, SimulatedSystem
+from dfs.simulation.serve.runners import SimulatedRunner
 from dfs.simulation.thresholds.draw import REAL, Thresholds
 from dfs.simulation.world.host import SimulatedHost
 
@@ -53,6 +55,7 @@ class SimulatedLauncher:
 
     :param machine: the host of `dfs serve` itself.  The servers' ports are forwarded from its IP.
     :ivar running: the servers that were started and are not known to have ended, by the number of their start.
+    :ivar runners: all mirrors and tests of targets that were started.
     :ivar member_config: for the members that start from now on.  The same holds for ``lifetimes`` and
         ``thresholds``.
     :ivar on_new_host: is called when a server gets a host that was not there before.
@@ -62,6 +65,8 @@ class SimulatedLauncher:
 
     def __init__(self, machine: SimulatedHost, system: SimulatedSystem) -> None:
         self.running: dict[int, tuple[Start, SimulatedNode]] = {}
+        self.runners: list[SimulatedRunner] = []
+        self._runs: list[Deferred[None]] = []
         self.member_config = MetaConfig
         self.lifetimes = Lifetimes()
         self.thresholds = REAL
@@ -78,6 +83,9 @@ class SimulatedLauncher:
     def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Start:
         self._count += 1
         start = Start(self._count, name, name)
+        if plugin == MIRROR:
+            self.runners.append(SimulatedRunner(start, self._machine.runtime))
+            self._runs.append(self.runners[-1].begin(self._key, arguments))
         if plugin not in ("dfs-meta", "dfs-chunk"):
             return start
         flags = dict(each.removeprefix("--").partition("=")[::2] for each in arguments)

@@ -130,7 +130,7 @@ class BucketRunner(Runner):
         except StateEncrypted as encrypted:
             is_backup = encrypted.is_top
         if is_backup:
-            self.is_gone = not await _has_files(location)
+            self.is_gone = not await has_files(location)
             command = f"dfs mirror exempt {shell_word(self._folder)}"
             raise CommandFailed(f"it holds the backup of another cluster, which is not copied; run `{command}`")
 
@@ -181,7 +181,7 @@ class BucketRunner(Runner):
         state = work.next_state()
         if work.is_finished and (mirror.round_files or self._has_defaults):
             return evolve(state, settings=self._settings)
-        self.is_gone = work.is_finished and not await _has_files(location)
+        self.is_gone = work.is_finished and not await has_files(location)
         return evolve(state, settings={}) if self.is_gone else state
 
     async def _keep(self, work: Round, location: Location) -> bool | None:
@@ -192,7 +192,8 @@ class BucketRunner(Runner):
         return f"{super()._confirmation(mirror)} --bucket {shell_word(mirror.folder or '/')}"
 
 
-async def _has_files(location: Location) -> bool:
+async def has_files(location: Location) -> bool:
+    """Whether a bucket's copy has anything besides the mirror's own files."""
     async for path, entry in location.listing():
         if path not in OWN_FILES and (path or entry.size):
             return True

@@ -22,6 +22,7 @@ from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 
 POLL_INTERVAL = 10.0  # seconds between two looks for changes, unless an interval is given
+MIRROR_NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,63}", re.ASCII)
 
 Connect = Callable[[], AbstractAsyncContextManager[BaseClient]]
 """Gives a client to enter, such as a new one or ``nullcontext(client)``.  It is called again after an outage."""
@@ -68,6 +69,16 @@ class Setup:
         async with self.folder_cluster() as client:
             opened = await client.mirrors.open_target(name)
         return self.with_stored(opened.target, opened.secrets), opened.target.address
+
+    async def for_copy(self, address: str) -> tuple[Setup, str]:
+        """The setup and the address for a command that reads a copy.  The address may begin with the name of a mirror,
+        which stands for its stored target.  Raises DFSError.
+        """
+        if not names_mirror(address):
+            return self, address
+        name, slash, path = address.partition("/")
+        setup, target = await self.for_target(name, "")
+        return setup, under(target) + path if slash else target
 
     def reported(self, title: str) -> str:
         """A target's title as the mirror reports it: with the flags by which a restore reaches it."""
@@ -121,6 +132,11 @@ def prefix_of(folder: str) -> str:
     return prefix
 
 
+def names_mirror(address: str) -> bool:
+    """Whether the address of a copy has the form ``MIRROR`` or ``MIRROR/PATH``."""
+    return bool(MIRROR_NAME.fullmatch(address.partition("/")[0]))
+
+
 def check_location(text: str) -> None:
     """Check that ``text`` names a bucket or a folder of a cluster.  Raises UsageError, BadName."""
     if text.startswith(SCHEME):
@@ -138,11 +154,13 @@ def check_can_encrypt(target: str, is_encrypted: bool) -> None:
 
 def check_logins(location: str, transfer: TransferOptions, for_copy: bool, for_folder: bool, flags: str) -> None:
     """Raises UsageError unless the given logins fit the location: a bucket takes none, and a second cluster needs one.
-    ``flags`` names the flags that give a login.  The location "" is a stored target.
+    ``flags`` names the flags that give a login.  The location "" is a stored target, and so is a mirror's name.
     """
-    if not location:
-        if for_copy or transfer.endpoint_url or transfer.profile:
-            raise UsageError("a stored target takes no login, profile or URL", "name the target too, or leave them out")
+    if not location or names_mirror(location):
+        if for_copy or transfer.endpoint_url or transfer.profile or transfer.keys:
+            raise UsageError(
+                "a stored target takes no login, profile, key or URL", "leave them out, or give the target's address"
+            )
         return
     if location.startswith(S3):
         if for_copy:

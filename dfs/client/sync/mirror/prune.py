@@ -14,13 +14,14 @@ from dfs.client.health.words import count, shell_word
 from dfs.client.results import Mismatch, PruneResult
 from dfs.client.sync.compare import Change
 from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
+from dfs.client.sync.mirror.census import is_file
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.keys import with_key_of
 from dfs.client.sync.mirror.leftovers import Leftovers, find_leftovers
 from dfs.client.sync.mirror.locations import Location, open_location, stored_entry
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.run import check_apart, check_owner
-from dfs.client.sync.mirror.state import State
+from dfs.client.sync.mirror.state import OWN_FILES, State
 from dfs.client.sync.mirror.views import SourceView
 from dfs.protocol.messages import Mirror, MirrorStep
 from dfs.protocol.messages.mirrors import RESTORED, waiting
@@ -37,7 +38,7 @@ async def prune(
     """Delete the files at a mirror's target that its source lacks.  The observer is told each of them before ``ask`` is
     called, which happens once for each bucket.  Raises DFSError, CommandFailed, UsageError.
 
-    :param bucket: only in this one.
+    :param bucket: only in this one.  If the mirror leaves it out, its whole copy is deleted.
     :param force: also where that is most of a copy.
     """
     setup, target = await setup.for_target(name, target)
@@ -49,13 +50,21 @@ async def prune(
         if bucket is not None and bucket not in folders:
             raise FileNotFound(f"{top.title} has no copy of {title_of(bucket)}", "check the name")
 
+        left_out = (await client.mirrors.find(name)).details.left_out
         deleted = left = 0
         for folder in folders if bucket is None else [bucket]:
             source = SourceView.of_bucket(client, folder) if mirror.is_whole else client
             location = top.below(path_of(folder)) if mirror.is_whole else top
-            done = await _prune_folder(source, name, location, ask, force)
+            if folder not in left_out:
+                done = await _prune_folder(source, name, location, ask, force)
+            elif bucket is not None:
+                done = await _delete_copy(source, folder, location, ask, force)
+            else:
+                continue
             deleted += done.deleted
             left += done.left
+        if bucket in left_out and not left:  # only a round changes the catalog
+            await client.mirrors.move(mirror, 0, MirrorStep.DOUBT)
     return PruneResult(deleted, left)
 
 
@@ -118,6 +127,34 @@ async def _prune_folder(source: BaseClient, name: str, location: Location, ask: 
         # A round may have written one of these names just before.  And a round takes an emptied bucket off the catalog.
         await source.mirrors.move(mirror, 0, MirrorStep.DOUBT)
     return PruneResult(before - found.files, found.files)
+
+
+async def _delete_copy(source: BaseClient, folder: str, location: Location, ask: Ask, force: bool) -> PruneResult:
+    """Delete the copy of a bucket that the mirror leaves out.  The mirror's next round takes it off the catalog."""
+    setup = location.setup
+    state = await location.load()
+    if state is None or state.is_promoted:
+        return PruneResult(0, 0)
+
+    async def copies() -> AsyncIterator[Change]:
+        async for path, entry in location.listing():
+            if path not in OWN_FILES:
+                yield Change("delete", path, entry)
+
+    files = 0
+    async for each in copies():
+        files += is_file(each.path)
+    if not force:
+        hint = "to delete them, add --force"
+        setup.observer.failed(
+            title_of(folder), DFSError(f"it is left out, and its copy has {count(files, 'file')}", hint)
+        )
+        return PruneResult(0, files)
+
+    await ask(f"this deletes all {count(files, 'file')} in {location.title}, the copy of a bucket that is left out")
+    route = (await location.fenced(state)).route_from(source, folder)
+    await for_each(setup.runtime.reactor, copies(), route.remove, setup.transfer.at_once)
+    return PruneResult(files, 0)
 
 
 async def _discard_pending(source: BaseClient, mirror: Mirror, found: Leftovers) -> DFSError | None:

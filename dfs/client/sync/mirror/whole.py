@@ -29,7 +29,7 @@ from dfs.client.folders import under
 from dfs.client.health.words import count
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
-from dfs.client.sync.mirror.bucket_run import BucketRunner
+from dfs.client.sync.mirror.bucket_run import BucketRunner, has_files
 from dfs.client.sync.mirror.catalog import Catalog, as_text, owner_of, path_of, title_of
 from dfs.client.sync.mirror.descent import check_descent, lineage_of
 from dfs.client.sync.mirror.leftovers import PRUNE_HINT
@@ -192,6 +192,9 @@ class MirrorRunner(Runner):
         counts = self._counts
         self._counts = Counter()
         catalog = Catalog.of(state, location.title)
+        for folder in (await client.mirrors.find(whole.name)).details.left_out:
+            if folder in catalog.buckets and not await has_files(location.below(path_of(folder))):
+                self._gone.add(folder)
         catalog = evolve(catalog, buckets=[each for each in catalog.buckets if each not in self._gone])
         self._gone.clear()
 
