@@ -152,7 +152,8 @@ class SlowDisksCase(LabCase):
     def beside_a_slow_disk(self, length: int, is_leader: bool) -> bool:
         """Print the times of uploads without a slow disk and beside one, and the notice.
 
-        Returns whether 95 % of the uploads took at most twice as long as 95 % did before, and a notice came.
+        Returns whether 95 % of the uploads took at most twice as long as 95 % did before, and all notices are about
+        that disk.
         """
         receiver = Receiver(self, address(CLIENT))  # type: ignore[no-untyped-call]
         self.dfs("notify", "add", f"http://{receiver.address}/")
@@ -172,7 +173,7 @@ class SlowDisksCase(LabCase):
         self.until(lambda: any(each["kind"] == "slow-disk" for each in notices()), "the notice", 120)
         for each in notices():
             print(f"notice by {time.monotonic() - began:.0f} s: {each['message']}")
-        return beside <= 2 * usual and [each["subject"] for each in notices()] == [name]
+        return beside <= 2 * usual and {each["subject"] for each in notices()} == {name}
 
     def flushes_of_put(self, length: int) -> int:
         """Return how many flushes one PUT costs on the disk that has the most.  Call :meth:`boot_without_timers` first.

@@ -53,7 +53,8 @@ SLOW_DISK_SECONDS = 10.0
 """Seconds after which a call that has not ended tells that the disk is in trouble."""
 
 SPIN_UP_SECONDS = 30.0
-"""The same for a disk that is probed so seldom that it may spin down."""
+"""The same for a disk that is probed so seldom that it may spin down, and for one whose syncs are known to be long.
+The leader avoids and reports the latter as slow, and a trouble that comes and goes would add nothing."""
 
 UNREADABLE_WARNING_COUNT = 3
 """With this many unreadable replicas since the start the node says that its disk is in trouble."""
@@ -201,7 +202,7 @@ class DamageCheck:
         if self._disk.failure:
             return f"its disk {describe(self._disk.condition)}"
         if self._disk.waited > SLOW_DISK_SECONDS:
-            slow = SPIN_UP_SECONDS if self._disk.may_sleep else SLOW_DISK_SECONDS
+            slow = SPIN_UP_SECONDS if self._disk.may_sleep or self._disk.has_long_syncs else SLOW_DISK_SECONDS
             if self._disk.waited > slow:
                 return f"its disk has not answered for more than {slow:g} s"
         if not self._disk.is_space_known:

@@ -27,7 +27,7 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import MEDIA_ERRORS, DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
 from dfs.disk.probe import SOUND, SPIN_DOWN_INTERVAL, Condition, DiskState, DiskWatch, describe
-from dfs.disk.speed import DiskSpeed
+from dfs.disk.speed import LONG_SYNC, DiskSpeed
 from dfs.disk.watermarks import WatermarksOf
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaNotFound
 from dfs.runtime.interfaces import Runtime
@@ -147,6 +147,10 @@ class StoreDisk:
     @property
     def may_sleep(self) -> bool:
         return self.watch is not None and self.watch.interval >= SPIN_DOWN_INTERVAL
+
+    @property
+    def has_long_syncs(self) -> bool:
+        return self.speed is not None and self.speed.sync_time >= LONG_SYNC
 
     def entropy(self, length: int) -> bytes:
         """Random bytes, for names that no other file has."""

@@ -630,7 +630,7 @@ def _stop_clone(disk: Disk, layout: Layout) -> Advice:
 
 def _replace_slow_disk(disk: Disk, layout: Layout) -> list[Advice]:
     """Advise to find out why a disk is slow, and else to replace it."""
-    check = "Check the disk's cable, its values in `smartctl -a`, and whether another program keeps it busy."
+    check = "Check its cable and `smartctl -a`, and replace the disk unless another program keeps it busy."
     meanwhile = "Uploads and reads avoid it where they can. dfs uses it as before once it is fast again."
     leave = ("dfs", "retire") if layout.starter is Starter.SERVE else ("dfs", "node", "drain")
     return [

@@ -284,7 +284,7 @@ class _Finder:
         self._take_members(members)
         if is_replaced and layout.starter is not Starter.SERVE:
             return None  # the alarm about its folder tells of it
-        self._take(disk.name, Kind.DISK)
+        self._take(disk.name, Kind.DISK, Kind.SLOW_DISK)
 
         summary = f"{name} {'is missing' if layout.starter is Starter.SERVE else f'at {disk.address} is dead'}."
         if disk.condition is not DiskState.SOUND:

@@ -78,6 +78,8 @@ class Evidence:
             case ProblemKind.UNKNOWN_REPLICAS:
                 has_inventories = health.healing is not None and not health.healing.owed_inventories
                 return has_inventories and _server_answers(health, problem.subject)
+            case ProblemKind.SLOW_DISK:
+                return _keeps_up(health, problem.subject) and _server_answers(health, problem.subject)
             case ProblemKind.MACHINE:
                 return _machine_answers(health, problem.subject)
             case ProblemKind.GATEWAY:
@@ -97,6 +99,12 @@ def _is_healed(health: Health) -> bool:
     """Whether no chunk waits for healing.  A problem with disks or free space would hide that one does."""
     is_hidden = any(each.disks or each.kind in OF_SPACE for each in health.problems)
     return not is_hidden and health.healing is not None and not health.healing.chunks
+
+
+def _keeps_up(health: Health, name: str) -> bool:
+    """Whether a disk is known not to be slow.  After a restart, a slow one takes minutes to be a problem again."""
+    disks = (disk for disk in health.layout.disks if disk.name == name and not disk.is_lost)
+    return all(disk.sync_time is not None and not disk.is_slow for disk in disks)
 
 
 def _is_retired_gateway(health: Health, name: str) -> bool:

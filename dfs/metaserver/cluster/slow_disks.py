@@ -93,7 +93,7 @@ class SlowDisks:
         for node, case in list(self._cases.items()):
             if now - case.seen_at > FORGET_AFTER:
                 del self._cases[node]
-            elif node not in times:  # it is away or has failed, which is a problem of its own
+            elif node not in times and now - case.seen_at >= PROBATION:  # a slow disk may seem to hang now and then
                 self._take_back(case)
 
     def _review_one(self, node: int, own: float, usual: float, is_busy: bool, now: float) -> None:

@@ -76,6 +76,7 @@ class SlowDisksTests(SynchronousTestCase):
         self.assertEqual(self.disks.lasting, {})
 
     def test_away(self) -> None:
-        """A disk that has failed is not also slow."""
+        """A disk stays slow over a short hang.  One that has failed for good is not also slow."""
         self.after(ALARM_AFTER + 5, ONE_SLOW)
-        self.assertEqual((self.after(1, (0, FAST, FAST)), self.disks.lasting), ([], {}))
+        self.assertEqual((self.after(10, (0, FAST, FAST)), list(self.disks.lasting)), ([0], [0]))
+        self.assertEqual((self.after(PROBATION, (0, FAST, FAST)), self.disks.lasting), ([], {}))

@@ -1,5 +1,6 @@
 """One slow disk slows nobody, and the owner is told (S23)."""
 
+from dfs.gateway.notify.evidence import Absent, Evidence
 from dfs.metaserver.cluster import slow_disks
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import disk_of
@@ -58,6 +59,8 @@ class SlowDiskTests(ServeCase):
         self.machine(3)
         disk = self.check_nobody_waits()
         self.assertEqual(self.health().problems, ())
+        absent = Absent(ProblemKind.SLOW_DISK, disk, None)
+        self.assertFalse(Evidence(self.health()).has_ended(absent))
 
         self.wait(35.0)
         self.assertIn(disk, self.copies("files/new-small"))
@@ -69,6 +72,7 @@ class SlowDiskTests(ServeCase):
         self.drive(disk).recover()
         self.wait(40.0)
         self.assertEqual(self.health().problems, ())
+        self.assertTrue(Evidence(self.health()).has_ended(absent))
         self.write("files/last", b"x")
         self.assertIn(disk, self.copies("files/last"))
 
