@@ -10,6 +10,7 @@ spinning.c           the drive under it
 refill.py            how fast healing fills such a disk
 full_disks.py        `dfs serve` on small loop devices, and the ways to fill them
 slow_disks.py        `python -m bench.lab.slow_disks`: `dfs serve` on disks that stall, sleep or are slow
+reboots.py           `python -m bench.lab.reboots`: three machines are rebooted in turn under a writer
 engine.py            the base of tests on a real Docker engine
 kubernetes.py        `make kubernetes`: the chart on a real kubelet
 move.py              a real MinIO is moved into dfs on the same disks

@@ -61,6 +61,13 @@ def positive_duration(text: str) -> float:
     return seconds
 
 
+def _machine_wait(text: str) -> float:
+    seconds = parse_duration(text)
+    if seconds > 7 * 86_400:
+        raise SettingError(f"{text!r} must be at most 7 days")
+    return seconds
+
+
 def count(minimum: int, maximum: int) -> Callable[[str], int]:
     """A parser of whole numbers within bounds, both included."""
 
@@ -117,6 +124,12 @@ SUSPECT_AFTER: Setting[float] = Setting(
 )
 DEAD_AFTER: Setting[float] = Setting(
     "DFS_DEAD_AFTER", positive_duration, "30", "A chunk server silent for this long has its chunks copied.", "seconds"
+)
+MACHINE_WAIT: Setting[float] = Setting(
+    "DFS_MACHINE_WAIT",
+    _machine_wait,
+    "10m",
+    "How long repair waits for a whole machine that was stopped or went silent; at most 7 days, and 0 for no wait.",
 )
 CHUNK_SIZE: Setting[int | None] = Setting(
     "DFS_CHUNK_SIZE",

@@ -19,7 +19,7 @@ from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.link import Link
 from dfs.protocol.errors import DFSError, Forbidden, WrongCluster
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.messages import GetMembers, MemberInfo, Members
+from dfs.protocol.messages import GetMembers, MemberInfo, Members, ReportStopping
 from dfs.protocol.values import Purpose
 from dfs.runtime.periodic import Ticker
 
@@ -32,6 +32,7 @@ MEMBERS_INTERVAL = 5
 often replaced just when there is no leader."""
 
 CALL_TIMEOUT = 2.0
+SIGN_OFF_TIMEOUT = 1.0
 
 
 @frozen(eq=False)
@@ -89,6 +90,22 @@ class Reporters:
         for contact in self._contacts.values():
             contact.reporter.stop()
             contact.link.stopService()
+
+    async def sign_off(self) -> None:
+        """Stop the heartbeats, and tell the leader that this server stops, so that clients are sent elsewhere.
+
+        Without a known leader nothing is waited for.  The cluster then notices the silence, as after a crash.
+        """
+        status = self._status
+        has_leader = any(contact.reporter.leads for contact in self._contacts.values())
+        self.stop()
+        if not has_leader:
+            return
+        report = ReportStopping(status.number, status.who.incarnation, status.who.boot)
+        try:
+            await self._leader.call(report, SIGN_OFF_TIMEOUT, SIGN_OFF_TIMEOUT)
+        except DFSError as error:  # a leader of 0.6.0 does not know the request
+            _log.info("the leader was not told of this stop: {error}", error=error)
 
     def kick(self) -> None:
         """Send a heartbeat to the leader at once, or to all metadata servers if no leader is known."""

@@ -16,6 +16,7 @@ from dfs.cli.output import count, print_json, table
 from dfs.client.admin.nodes import Operator
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
+from dfs.client.health.layout import Disk
 from dfs.client.health.words import in_order
 from dfs.protocol.messages import NodeAnswer, NodeChange, NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
@@ -40,21 +41,43 @@ async def node(client: Client, options: argparse.Namespace, reactor: IReactorTim
         else:
             print(show(found))
         return 0
-    answer = await _change(operator, options)
+    if options.action == "maintenance" and (disks := await _disks_of_machine(client, options.node)):
+        await _change_machine(operator, disks, options)
+        return 0
+    answer = await _change(operator, options.node, options)
     _print(answer, options)
     if getattr(options, "wait", False) and not options.dry_run:
         await _wait(client, answer.node.node, options, reactor)
     return 0
 
 
-async def _change(operator: Operator, options: argparse.Namespace) -> NodeAnswer:
+async def _disks_of_machine(client: Client, word: str) -> list[Disk]:
+    """The disks of the machine with this name or address.  Empty if there is none, or if a server has the name."""
+    layout = (await client.monitor.health(counts=False)).layout
+    return [] if any(disk.name == word for disk in layout.disks) else layout.disks_of(word)
+
+
+async def _change_machine(operator: Operator, disks: list[Disk], options: argparse.Namespace) -> None:
+    """Begin or end the maintenance of a machine.  Disks that are being drained or were lost are left out."""
+    in_service = (disk for disk in disks if disk.state is not NodeState.DEAD or disk.repair_in is not None)
+    staying = [disk for disk in in_service if not disk.is_leaving]
+    answers = [await _change(operator, disk.name, options) for disk in staying or disks]
+    if options.json:
+        sentences = [sentence for answer in answers for sentence in answer.sentences]
+        print_json({"nodes": [document(answer.node) for answer in answers], "sentences": sentences})
+        return
+    for answer in answers:
+        _print(answer, options)
+
+
+async def _change(operator: Operator, name: str, options: argparse.Namespace) -> NodeAnswer:
     change = CHANGES[options.action]
     if getattr(options, "end", False):
         change = NodeChange.END_MAINTENANCE
     if getattr(options, "discard_unknown", False):
         change = NodeChange.REMOVE_WITH_UNKNOWN
     seconds = getattr(options, "seconds", None) or 0.0
-    return await operator.change(options.node, change, seconds, getattr(options, "dry_run", False))
+    return await operator.change(name, change, seconds, getattr(options, "dry_run", False))
 
 
 def _print(answer: NodeAnswer, options: argparse.Namespace) -> None:
@@ -175,7 +198,7 @@ def _check_drain(options: argparse.Namespace) -> None:
 
 
 def _maintenance_flags(parser: Parser) -> None:
-    _node_flags(parser)
+    parser.add_argument("node", help="the server's name, as `dfs node list` shows it, or a machine's name or address")
     how_long = parser.add_mutually_exclusive_group(required=True)
     how_long.add_argument(
         "--for",
@@ -184,7 +207,9 @@ def _maintenance_flags(parser: Parser) -> None:
         metavar="TIME",
         help="how long the server will be away, such as 10m; at most 7 days",
     )
-    how_long.add_argument("--off", "--end", dest="end", action="store_true", help="end the maintenance now")
+    how_long.add_argument(
+        "--off", "--end", dest="end", action="store_true", help="end the maintenance, or the wait for a machine, now"
+    )
 
 
 NODE = (
@@ -197,7 +222,7 @@ NODE = (
     Action("undrain", "Cancel a drain.", Command(node, _node_flags)),
     Action(
         "maintenance",
-        "Announce that a server will be away, so that its chunks are not copied meanwhile.",
+        "Announce that a server or a machine will be away, so that its chunks are not copied meanwhile.",
         Command(node, _maintenance_flags),
     ),
     Action(

@@ -47,10 +47,14 @@ def repair(document: dict[str, Any]) -> str:
     healing = document.get("healing")
     if document["leader"] is None:
         return "not known without a leader"
+    servers = document.get("chunk_servers", ())
+    waits = [each["repair_in"] for each in servers if each.get("repair_in") is not None]
+    wait = f"waits for a machine, for at most {rounded(min(waits))}" if waits else ""
     if not debt["chunks"]:
-        servers = document.get("chunk_servers", ())
         if any(disk_state(each) == "failed" and each["state"] != "dead" for each in servers):
             return "not begun: a disk has failed, and may still come back"
+        if wait:
+            return wait
         if healing is not None and healing["counting"]:
             return "nothing to do as far as known, still counting"
         if any(each["state"] == "suspect" for each in servers):
@@ -59,7 +63,10 @@ def repair(document: dict[str, Any]) -> str:
             return f"nothing to do as far as known, still counting the data on {count(owed, 'disk')}"
         return "nothing to do"
 
-    parts = [_repair_progress(debt, healing)]
+    is_all_waiting = wait and healing is not None and healing["aside"] >= debt["chunks"] and not healing["obstacle"]
+    parts = [f"{format_size(debt['bytes'])} to copy" if is_all_waiting else _repair_progress(debt, healing)]
+    if wait:
+        parts.append(wait)
     if debt["single_copy"]:
         parts.append("some files would not survive another lost disk")
     if debt.get("no_copy"):
@@ -229,6 +236,7 @@ def _disk_row(disk: Disk, layout: Layout, is_verbose: bool) -> dict[str, str]:
     else:
         space = "nearly full" if disk.is_nearly_full else ""
     notes = [CONDITIONS[disk.condition] or (space if disk.is_working else ""), "slow" * disk.is_slow]
+    notes.append("stopped" * disk.is_stopped)
     if is_verbose:
         notes.append("metadata" * any(member.disk == disk.name for member in layout.members))
         notes.append("encrypted" * disk.is_encrypted)

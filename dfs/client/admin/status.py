@@ -201,6 +201,7 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
                 "disk": _disk(server.disk),
                 "label": _label(labels.get(server.name)),
                 "version": server.version or None,
+                "repair_in": None if server.repair_in_ms is None else server.repair_in_ms / 1000,
             }
             for server in sorted(best.chunk_servers, key=lambda server: in_order(server.name))
         ],

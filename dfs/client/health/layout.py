@@ -58,6 +58,7 @@ class Disk:
         away since the metadata server started.
     :ivar sync_time: the seconds that it takes to sync a write, or None if that is not known.
     :ivar is_slow: that is far longer than on the other disks, so uploads and reads avoid it.
+    :ivar repair_in: the seconds for which repair still waits, because its whole machine is away.  Otherwise None.
     """
 
     name: str
@@ -83,6 +84,7 @@ class Disk:
     stats: DiskStats | None = None
     sync_time: float | None = None
     is_slow: bool = False
+    repair_in: float | None = None
 
     @property
     def host(self) -> str:
@@ -100,6 +102,11 @@ class Disk:
     @property
     def is_in_doubt(self) -> bool:
         return (self.is_down or self.state is NodeState.MAINTENANCE) and not self.is_lost
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether it is in maintenance because its machine has stopped in order."""
+        return self.state is NodeState.MAINTENANCE and self.repair_in is not None
 
     @property
     def is_counted(self) -> bool:
@@ -218,6 +225,12 @@ class Layout:
         disks = self.machines.get(host, ())
         is_silent = all(disk.is_down for disk in disks) and not self._has_live_failed_disk(host)
         return is_silent and not any(member.is_up for member in self.members if member.host == host)
+
+    def is_in_maintenance(self, host: str) -> bool:
+        """Whether this machine is away as announced: its disks are in maintenance, and none of its members answers."""
+        states = {disk.state for disk in self.machines.get(host, ()) if not disk.is_lost}
+        has_member = any(member.is_up for member in self.members if member.host == host)
+        return states == {NodeState.MAINTENANCE} and not has_member and len(self.machines) > 1
 
     def _has_live_failed_disk(self, host: str) -> bool:
         """Whether this host has a failed disk whose chunk server still runs.
@@ -486,4 +499,5 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         stats=server.stats,
         sync_time=server.sync_us / 1e6 if server.sync_us and server.state is not NodeState.DEAD else None,
         is_slow=server.is_slow,
+        repair_in=None if server.repair_in_ms is None else server.repair_in_ms / 1000,
     )

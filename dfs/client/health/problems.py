@@ -109,6 +109,10 @@ class _Finder:
             self._take(member.name, *OF_A_MEMBER, *OF_A_START)
         self._silent = [member for member in self._silent if member not in members]
 
+    def _take_gateways(self, host: str) -> None:
+        for name in [name for kind, name in self._alarms if kind is Kind.GATEWAY and host_of(name) == host]:
+            self._take(name, Kind.GATEWAY)
+
     def _is_too_old(self, server: Disk | Member) -> bool:
         return server.name in self._too_old
 
@@ -240,7 +244,11 @@ class _Finder:
             is_down = layout.is_down(host) and disks == all_disks and not any(map(self._is_too_old, members))
             is_heard = any(disk.name in self._facts.failed_starts for disk in disks)  # by its `dfs serve`
             is_down = is_down and not is_heard
-            if len(layout.machines) > 1 and is_more_than_a_disk and has_lasted and is_down:
+            if layout.is_in_maintenance(host) and not is_heard:
+                self._take_members(members)
+                self._take_gateways(host)
+                yield from filter(None, (self._disk(disk) for disk in disks if disk.is_lost))
+            elif len(layout.machines) > 1 and is_more_than_a_disk and has_lasted and is_down:
                 yield self._machine(host, disks, members)
             else:
                 yield from filter(None, map(self._disk, disks))
@@ -350,7 +358,7 @@ class _Finder:
         coding = self._facts.coding
         layout = self._layout
         singles = self._take("", Kind.HEALING)
-        if is_explained:
+        if is_explained or any(disk.repair_in is not None for disk in layout.disks):  # the machine may end it
             return
         is_silent = any(disk.is_down and not disk.is_lost for disk in layout.disks)  # it may be all that is in the way
         if healing is not None and (healing.aside or singles) and self._can_read is not False:

@@ -5,12 +5,15 @@ The worst thing that holds decides.  Nothing is called safe while a disk is sile
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from dfs.client.health import advice
 from dfs.client.health.answer import Advice, Health, Problem, Survival, Tone, Verdict
 from dfs.client.health.facts import Facts
+from dfs.client.health.layout import Disk
 from dfs.client.health.problems import CHECKING
 from dfs.client.health.survival import awaited, further, limits, stop
-from dfs.client.health.words import count, joined, repair_need, rounded
+from dfs.client.health.words import count, joined, listed, repair_need, rounded
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.messages import RepairObstacle
@@ -132,6 +135,8 @@ def _progress(facts: Facts, main_problem: Problem | None = None) -> str:
         has_failed = any(each.condition is DiskState.FAILED and not each.is_counted for each in layout.disks)
         if has_failed or layout.in_state(NodeState.SUSPECT):
             return _countdown(facts)
+        if any(disk.is_stopped for disk in layout.disks):
+            return joined(*_stopped(facts))
         is_gone = main_problem is not None and any(
             disk.name in main_problem.disks for disk in layout.in_state(NodeState.DEAD)
         )
@@ -140,6 +145,9 @@ def _progress(facts: Facts, main_problem: Problem | None = None) -> str:
 
     if healing.aside:
         part = "Healing" if healing.aside >= healing.chunks else "A part of the healing"
+        away = [disk for disk in layout.disks if disk.repair_in is not None]
+        if away and (healing.obstacle is RepairObstacle.OTHER or any(disk.is_stopped for disk in away)):
+            return f"{part} waits for {layout.phrase(away)}, for at most {rounded(_wait(away))}."
         return f"{part} waits for {repair_need(healing.obstacle, layout.noun)}."
     left = f"{format_size(healing.bytes)} are left"
     if healing.left_ms is None:
@@ -158,8 +166,31 @@ def _countdown(facts: Facts) -> str:
     left = [disk for disk in facts.layout.in_state(NodeState.ALIVE) if disk.condition is not DiskState.FAILED]
     if len(left) < facts.scheme.pieces:
         return f"If that lasts, healing needs {repair_need(RepairObstacle.TOO_FEW_DISKS, facts.layout.noun)}."
+    missing = [disk for disk in facts.layout.disks if disk.state is NodeState.SUSPECT or disk.is_stopped]
+    if missing and all(disk.repair_in is not None for disk in missing):
+        later = f"Repair begins in about {rounded(_wait(missing))} unless the machine is back"
+        is_announced = all(disk.is_stopped for disk in missing)
+        return f"{later}." if is_announced else f"{later}, and sooner for files with no redundancy left."
     when = "If that lasts," if facts.dead_in_ms is None else f"In about {rounded(facts.dead_in_ms / 1000)}"
     return f"{when} the cluster starts to heal."
+
+
+def _wait(disks: Iterable[Disk]) -> float:
+    """The seconds until repair stops waiting for the first of these disks."""
+    return min(disk.repair_in for disk in disks if disk.repair_in is not None)
+
+
+def _stopped(facts: Facts) -> tuple[str, ...]:
+    """The sentences about the machines that have stopped in order: which, what that risks, and when repair begins."""
+    layout = facts.layout
+    hosts = dict.fromkeys(disk.host for disk in layout.disks if disk.is_stopped)
+    headline = f"{listed([*map(layout.machine_name, hosts)])} {'was' if len(hosts) == 1 else 'were'} stopped."
+    groups = facts.census.groups if facts.census else ()
+    is_exposed = any(group.scheme.parity and group.sure == group.scheme.data for group in groups)
+    risk = "Meanwhile some files have no copy or shard to spare." if is_exposed else ""
+    is_alone = sum(disk.is_working for disk in layout.disks) == facts.write_quorum == 1
+    single = "New files get only one copy." if is_alone and facts.scheme.parity else ""
+    return headline, _countdown(facts), risk, single
 
 
 def _doubt(facts: Facts) -> tuple[str, ...]:
@@ -171,6 +202,8 @@ def _doubt(facts: Facts) -> tuple[str, ...]:
         return layout.sentence(silent, "is silent", "are silent"), _countdown(facts)
     if facts.healing is None:
         return "How safe the files are is not known yet.", "The metadata server has just started, or is busy."
+    if any(disk.is_stopped for disk in layout.disks):
+        return _stopped(facts)
     if unheard := [disk for disk in layout.in_state(NodeState.ALIVE) if not disk.has_reported]:
         return (layout.sentence(unheard, "has not reported yet", "have not reported yet"),)
     if facts.healing.counting:

@@ -18,7 +18,7 @@ from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
 from dfs.metaserver.tables.records import Check, KeyRecord, SealedSecrets, Short, Walker, WalkRecord
 from dfs.protocol import messages
-from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7
+from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_9
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, MessageText
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
@@ -339,7 +339,10 @@ class RegisterNode:
 
 @record
 class NodeDied:
+    """With ``awaited_until_ms`` the node's whole machine is silent, and repair waits until that cluster time."""
+
     node: U32
+    awaited_until_ms: Annotated[U64, Since(LEVEL_9)] = 0
 
 
 @record
@@ -438,10 +441,15 @@ class NodeDrained:
 
 @record
 class BeginMaintenance:
-    """Let a chunk server be silent until ``until_ms`` of cluster time without being declared dead."""
+    """Let a chunk server be silent until ``until_ms`` of cluster time without being declared dead.
+
+    ``is_awaited``: its machine has stopped in order, so the maintenance ends when it returns.  Of a node that is
+    awaited already, only the time changes.
+    """
 
     node: U32
     until_ms: U64
+    is_awaited: Annotated[bool, Since(LEVEL_9)] = False
 
 
 @record

@@ -1,17 +1,16 @@
 """The failure detector: a chunk server that is silent for too long is recorded as dead.
 
 Who is silent, and for how long, is in dfs.metaserver.leader.liveness.  A node in maintenance was announced to be away.
+When the cluster waits for a whole machine is in dfs.metaserver.leader.reboots.
 """
 
 from __future__ import annotations
 
 from twisted.logger import Logger
 
-from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import NodeDied
+from dfs.metaserver.leader import reboots
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
-from dfs.protocol.values import NodeState
 
 _log = Logger()
 
@@ -30,14 +29,8 @@ async def round(leader: Leader) -> bool:
         )
     try:
         leader.check_states()
-        for number in liveness.newly_dead(services.seconds()):
-            if leader.state(number) is NodeState.MAINTENANCE:
-                continue
-            await services.database.propose(NodeDied(number), Changed)
-            if not leader.active:
-                break
-            liveness.known(number, True, services.seconds())
-            leader.node_changed(number)
+        timed_out = (reboots.after_timeout(leader, number) for number in liveness.newly_dead(services.seconds()))
+        await leader.change_nodes([*filter(None, timed_out), *reboots.review(leader)])
     finally:
         _schedule_next_check(leader)
     return False

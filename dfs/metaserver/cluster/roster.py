@@ -101,6 +101,7 @@ class Roster:
 
     :ivar changed: nodes whose weight in placement may have changed; the reader empties it.
     :ivar full: the nodes that take no uploads, by their latest report.
+    :ivar stopped: the nodes that are in maintenance because their machine has stopped in order.
     :ivar tables: the length of the metadata tables, with which the watermarks of the disks grow.
     :ivar bad_paths: by reporter and node, the rate of a BadPath.
     :ivar slow: the nodes that count as slow by these reports.
@@ -117,6 +118,7 @@ class Roster:
         self.distances = Distances()
         self.changed: set[int] = set()
         self.full: set[int] = set()
+        self.stopped: set[int] = set()
         self.bad_paths: dict[int, dict[int, int]] = {}
         self.slow: set[int] = set()
         self.slow_disks: frozenset[int] = frozenset()
@@ -163,12 +165,18 @@ class Roster:
         if entry is not None and life is not None:
             entry.life = life
 
+        if entry is not None and entry.life.is_awaited and record.standing == Standing.MAINTENANCE:
+            self.stopped.add(number)
+        else:
+            self.stopped.discard(number)
+
     def forget(self, number: int) -> None:
         """Drop a node that is no longer in the tables."""
         self.changed.add(number)
         self._leave_machine(number)
         self._entries.pop(number, None)
         self.full.discard(number)
+        self.stopped.discard(number)
         self._reports.pop(number, None)
         self.bad_paths.pop(number, None)
         self.distances.forget(number)
@@ -198,16 +206,20 @@ class Roster:
         """The other nodes that run on the same machine as this one."""
         return frozenset(self._machines.get(_machine(self._entries[number].record), ())) - {number}
 
+    def living_on(self, host: str) -> frozenset[int]:
+        """The nodes of a machine that are not recorded as dead."""
+        return frozenset(self._machines.get(host, ()))
+
     def survivors(self) -> int | None:
-        """How many nodes are not recorded as dead, or None if no node is dead."""
-        living = sum(map(len, self._machines.values()))
+        """How many nodes are recorded neither as dead nor as stopped.  None if that holds for all nodes."""
+        living = sum(map(len, self._machines.values())) - len(self.stopped)
         return living if living < len(self._entries) else None
 
     def takers(self, wanted: int) -> int:
-        """How many of ``wanted`` copies the disks that are not dead can take.  Full disks count as if they could,
-        unless they are outgrown.
+        """How many of ``wanted`` copies the disks that are neither dead nor stopped can take.  Full disks count as if
+        they could, unless they are outgrown.
         """
-        living = {number for nodes in self._machines.values() for number in nodes}
+        living = {number for nodes in self._machines.values() for number in nodes} - self.stopped
         others = living - self.full
         if len(others) >= wanted:
             return wanted
@@ -435,10 +447,11 @@ class Roster:
             clients=entry.clients,
             client_rate=entry.client_rate,
             is_slow=number in self.slow or number in self.slow_disks,
+            is_awaited=entry.life.is_awaited,
             held=entry.record.bytes,
         )
 
-    def info(self, number: int, state: NodeState) -> ChunkServerInfo:
+    def info(self, number: int, state: NodeState, repair_in_ms: int | None = None) -> ChunkServerInfo:
         """A node's entry in the status."""
         entry = self._entries[number]
         report = self._reports.get(number)
@@ -461,4 +474,5 @@ class Roster:
             stats=report.stats if report else None,
             sync_us=entry.sync_us,
             is_slow=number in self.slow_disks,
+            repair_in_ms=repair_in_ms,
         )

@@ -143,7 +143,8 @@ class CopyChoice:
         living = self._idle.living
         idle = self._idle.nodes
         holders = counting(self._chunk.nodes, living) or counting(self._others, living)
-        live = [node for node in holders if node in idle and node != target]
+        present = [node for node in holders if living[node].state is not NodeState.MAINTENANCE]
+        live = [node for node in present or holders if node in idle and node != target]
         if len(live) < 2:
             return live[0] if live else None
         return min(
@@ -159,6 +160,15 @@ class CopyChoice:
 
 
 LOST = "no copy is left on a working disk"
+AWAITS_MACHINE = "repair waits for a machine that may be rebooting"
+
+
+def can_wait(chunk: ChunkCopies, live: int, views: Mapping[int, NodeView]) -> bool:
+    """Whether a chunk has redundancy left, and lacks only what an awaited machine will bring back."""
+    dead = (views[node] for node in chunk.nodes if node in views and views[node].state is NodeState.DEAD)
+    awaited = sum(view.is_awaited for view in dead)
+    stay = len(staying(chunk.nodes, views))
+    return live > 1 and stay < chunk.wanted <= stay + awaited
 
 
 def urgency_of(chunk: ChunkCopies, views: Mapping[int, NodeView], racks: placement.Racks) -> int:
@@ -215,7 +225,9 @@ class ChunkNeeds:
         if live == 0:
             return LOST
         has_place = urgency > Need.LEAVING or self._idle.has_place(copies.length, occupied(copies, self._nodes))
-        return "" if has_place else why_no_place(copies, self._nodes)
+        if not has_place:
+            return why_no_place(copies, self._nodes)
+        return AWAITS_MACHINE if can_wait(copies, live, self._nodes) else ""
 
     def reason(self, copies: ChunkCopies) -> str:
         """Why a chunk that needs a copy cannot get one; "" where it can, or needs none."""

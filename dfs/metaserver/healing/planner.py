@@ -17,6 +17,7 @@ Rules, and what they are for:
 - a chunk that is lost or cannot be placed is *unplaceable*: it is kept apart with its reason and delays nothing,
   however many there are.  It is examined again when a node returns or gains free space, and now and then anyway
   (dfs.metaserver.healing.unplaceable);
+- a chunk that can wait for a silent machine is kept there too, until that wait ends (dfs.metaserver.leader.reboots);
 - a chunk is read from the tables before it is planned, and again after each result: nothing is planned for a file that
   has ended, and a chunk that lacks two copies with one possible target gets one now and one when a node joins;
 - a shard is healed like a chunk that wants one replica, on a node that has no other shard of its chunk, or at need
@@ -39,7 +40,7 @@ from dfs.codec.record import record
 from dfs.metaserver.healing.backlog import Backlog, BacklogEntry
 from dfs.metaserver.healing.balance import Balance
 from dfs.metaserver.healing.broken_links import BrokenLinks
-from dfs.metaserver.healing.choice import ChunkNeeds, CopyChoice
+from dfs.metaserver.healing.choice import AWAITS_MACHINE, ChunkNeeds, CopyChoice
 from dfs.metaserver.healing.debt import NO_FREE_SPACE, Debt, Work, debt_of, live_copies
 from dfs.metaserver.healing.drains import Drains, left_behind
 from dfs.metaserver.healing.idle_nodes import IdleNodes
@@ -166,6 +167,8 @@ class Planner:
         if view.state is NodeState.DEAD and not was_dead:
             self._scans.begin(view.number)
             self._node_died(view.number)
+        elif view.state is NodeState.DEAD and former is not None and former.is_awaited and not view.is_awaited:
+            self._scans.begin(view.number)
 
         if view.state is NodeState.DRAINING:
             self.drains.begin(view.number)
@@ -361,7 +364,7 @@ class Planner:
         if scan is not None:
             met_by = scan.scan if scan.again is None else SWEEP  # a repeated scan counts nothing, like a sweep
         self._unplaceable.put(key, copies, live, reason, at, met_by, now)
-        if self._unplaceable.is_news(key):
+        if reason != AWAITS_MACHINE and self._unplaceable.is_news(key):
             self.on_unplaceable(copies, reason)
 
     # ---- planning

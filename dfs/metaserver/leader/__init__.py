@@ -4,6 +4,7 @@
 
     leader.py         the Leader, which holds all the rest; what follows when a chunk server changes
     liveness.py       the failure detector: which chunk servers are alive, suspect or dead
+    reboots.py        when repair waits for a whole machine
     jobs.py           jobs on their way to chunk servers
     inventories.py    whose inventory was taken, and who is asked next
     allocation.py     nodes for new chunks, and what they are promised

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from attrs import evolve
 from twisted.logger import Logger
@@ -17,7 +17,7 @@ from dfs.disk.probe import DiskState
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.apply.cluster.rebuild import last_id
-from dfs.metaserver.apply.commands import AdvanceTime
+from dfs.metaserver.apply.commands import AdvanceTime, Command
 from dfs.metaserver.cluster.clock import MAX_LAG_MS
 from dfs.metaserver.cluster.disk_space import ClusterDiskSpace
 from dfs.metaserver.cluster.feature_level import FeatureLevel
@@ -267,15 +267,18 @@ class Leader:
         life = entry.life if entry is not None else NodeAdminRecord()
         settle_ms = int(self.services.config.settle_after * 1000) << min(max(life.returns - 1, 0), MAX_DOUBLINGS)
         settled = not life.returned_ms or self.now_ms() - life.returned_ms >= settle_ms
-        return self.services.roster.view(number, self.state(number), settled)
+        state = self.state(number)
+        if state is NodeState.SUSPECT and self.liveness.has_stopped(number):
+            state = NodeState.MAINTENANCE  # unlike a silent node, it is not even the last resort for new chunks
+        return self.services.roster.view(number, state, settled)
 
     def views(self) -> tuple[NodeView, ...]:
         """The placement views of all chunk servers."""
         return tuple(self.view(number) for number in self.services.roster.numbers())
 
     def write_quorum(self, copies: int) -> int:
-        """How many disks must store a new chunk before it is acknowledged.  Only dead disks lower this, and full ones
-        that the others have outgrown.  A silent or slow disk still counts.
+        """How many disks must store a new chunk before it is acknowledged.  Dead disks lower this, those of a stopped
+        machine, and full ones that the others have outgrown.  A silent or slow disk still counts.
         """
         config = self.services.config
         quorum = config.write_quorum.of(copies)
@@ -379,6 +382,14 @@ class Leader:
                 found += more
             self._policies = changed, found[:MAX_POLICIES]
         return self._policies[1]
+
+    async def change_nodes(self, commands: Sequence[Command]) -> None:
+        """Propose commands about chunk servers, and take their effects from the tables.  Raises DFSError."""
+        for command in commands:
+            await self.services.database.propose(command, Changed)
+            self.check()
+        if commands:
+            await self.run(PeriodicJob.TABLE_CHANGES)
 
     def node_changed(self, number: int) -> None:
         """Pass a chunk server's present state on to everything that depends on it.  Call this whenever it may have

@@ -2,7 +2,7 @@
 
 Suspect is an opinion of this leader alone; dead is recorded by a command.  A new leader has heard nobody yet, so every
 node has the full timeout from the leader's first moment.  A node that is recorded as dead and sends a heartbeat
-is back.
+is back.  A node that has said that it stops is suspect at once, until another process registers for it.
 
 One folder run by two processes shows as two boots under one incarnation: the boot that registered last counts; a
 heartbeat of an earlier one is a conflict.
@@ -36,6 +36,7 @@ class _Node:
     heard: float
     dead: bool
     boot: bytes = b""
+    has_stopped: bool = False  # the process ``boot`` has said so
     former: list[bytes] = field(factory=list)
     claim: tuple[bytes, float] = (b"", 0.0)  # a process that wants to take over, and since when
 
@@ -76,10 +77,24 @@ class Liveness:
             node.former = [*node.former, node.boot][-_FORMER_BOOTS:]
         if boot in node.former:
             node.former.remove(boot)
+        node.has_stopped = node.has_stopped and node.boot == boot
         node.boot = boot
         node.heard = now
         node.dead = False
         node.claim = (b"", 0.0)
+
+    def stops(self, number: int, boot: bytes, now: float) -> None:
+        """Note that a process stops in order.  The notice of one that another has replaced is ignored."""
+        node = self._nodes.get(number)
+        if node is not None and node.boot in (boot, b""):
+            node.boot = boot
+            node.has_stopped = True
+            node.heard = now
+
+    def has_stopped(self, number: int) -> bool:
+        """Whether the node's latest process has told this leader that it stops."""
+        node = self._nodes.get(number)
+        return node is not None and node.has_stopped
 
     def boot(self, number: int) -> bytes:
         """The boot id of the process that registered last for a node, or b"" if none has."""
@@ -161,4 +176,5 @@ class Liveness:
         node = self._nodes.get(number)
         if node is None or node.dead:
             return NodeState.DEAD
-        return NodeState.SUSPECT if now - node.heard >= self._suspect_after else NodeState.ALIVE
+        is_silent = node.has_stopped or now - node.heard >= self._suspect_after
+        return NodeState.SUSPECT if is_silent else NodeState.ALIVE

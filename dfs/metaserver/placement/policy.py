@@ -50,6 +50,7 @@ class NodeView:
     clients: int = 0
     client_rate: int = 0
     is_slow: bool = False
+    is_awaited: bool = False  # its whole machine is away, and repair waits for it
     held: int = field(eq=False)
     free_for_uploads: int = field(eq=False)
 

@@ -1,4 +1,4 @@
-"""Handles the registrations and heartbeats of chunk servers.
+"""Handles the registrations, heartbeats and stops of chunk servers.
 
 A server registers on every new connection; only what is new becomes a command.  One folder run by two processes is
 refused as soon as it can be recognized.  A process that names another address waits while the folder's process at
@@ -29,6 +29,7 @@ from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
 from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.healing import salvage
 from dfs.metaserver.healing.removals import objection
+from dfs.metaserver.leader import reboots
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
@@ -44,7 +45,8 @@ from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.lineage import Lineage, contains
-from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, JobKind, ProblemKind, Register, Registered
+from dfs.protocol.messages import Done, Fork, Heartbeat, HeartbeatAnswer, JobKind, ProblemKind, Register, Registered
+from dfs.protocol.messages.health import ReportStopping
 from dfs.protocol.messages.keys import GetProtection, Protection
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
 
@@ -98,6 +100,8 @@ class ChunkServerRequests:
         leader.check()
         if known is None:
             self._refuse_removed(leader, request)
+            if (namesake := services.roster.find(request.name)) is not None:  # its folder was replaced
+                await leader.change_nodes(reboots.as_for_one_disk(leader, namesake))
         else:
             self._refuse_clone(leader, known, request)
 
@@ -177,6 +181,23 @@ class ChunkServerRequests:
             leader.salvage.restarted(number)
             leader.repair_planner.links.forget(number)
         leader.node_changed(number)
+        if number in self._services.roster.stopped:
+            leader.wake(PeriodicJob.FAILURE_DETECTOR)
+
+    # ---- stops
+
+    async def report_stopping(self, peer: PeerInfo, report: ReportStopping) -> Done:
+        """Take a chunk server out of placement at once.  If its whole machine stops, that is in the log before the
+        answer, because this leader may be on that machine.  Raises DFSError.
+        """
+        leader = self._leading()
+        roster = self._services.roster
+        roster.check_speaker(peer, report.node, report.incarnation)
+        if report.node in roster:
+            leader.liveness.stops(report.node, report.boot, self._services.seconds())
+            leader.node_changed(report.node)
+            await leader.change_nodes(reboots.after_stop(leader, report.node))
+        return Done()
 
     # ---- heartbeats
 

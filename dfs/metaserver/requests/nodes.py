@@ -163,6 +163,8 @@ class NodeRequests:
                 seconds = request.duration_ms // 1000
                 return (f"{name} may be away for {seconds} s; until then its chunks are not copied elsewhere",)
             case NodeChange.END_MAINTENANCE:
+                if entry.life.is_awaited:
+                    return (f"repair no longer waits for {name}",)
                 return (f"{name} counts as dead again if it is silent",)
             case NodeChange.REMOVE | NodeChange.REMOVE_WITH_UNKNOWN:
                 return _removal_consequences(leader, number, entry, request.change is NodeChange.REMOVE_WITH_UNKNOWN)

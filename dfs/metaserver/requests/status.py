@@ -19,6 +19,7 @@ from dfs.metaserver.cluster.bad_paths import review_paths
 from dfs.metaserver.cluster.identity import members
 from dfs.metaserver.cluster.slow_disks import SlowDisks, review_disks
 from dfs.metaserver.healing.debt import Debt
+from dfs.metaserver.leader import reboots
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests.members import role_of
 from dfs.metaserver.services import Services
@@ -293,8 +294,10 @@ class StatusRequests:
         leader = self._leader()
         roster = self._services.roster
         now = self._services.seconds()
-        opinion = leader.state if leader is not None and leader.loaded else (lambda number: roster.opinion(number, now))
-        return tuple(roster.info(number, opinion(number)) for number in sorted(roster.numbers()))
+        numbers = sorted(roster.numbers())
+        if leader is None or not leader.loaded:
+            return tuple(roster.info(number, roster.opinion(number, now)) for number in numbers)
+        return tuple(roster.info(each, leader.state(each), reboots.repair_in_ms(leader, each)) for each in numbers)
 
     async def _wait_for_view(self) -> None:
         """Read the tables again, but wait at most FRESH_VIEW_TIMEOUT for that."""

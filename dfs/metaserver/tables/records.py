@@ -770,7 +770,8 @@ class NodeAdminRecord:
     """The administrative state of a node.  ``wish`` is its DesiredState, and ``until_ms`` the end of its maintenance.
     It last came back from the dead at ``returned_ms``, for the ``returns``-th time in a row (both are cluster times).
     ``disturbed`` is the last log index that, during a drain, recorded a replica here or removed another replica of one
-    of its chunks.
+    of its chunks.  ``is_awaited``: its whole machine is away, and repair waits for it until ``until_ms`` or its return
+    (dfs.metaserver.leader.reboots).
     """
 
     wish: U8 = 0
@@ -778,6 +779,7 @@ class NodeAdminRecord:
     returned_ms: U64 = 0
     returns: U8 = 0
     disturbed: U64 = 0
+    is_awaited: Annotated[bool, Since(LEVEL_9)] = False
 
 
 @record

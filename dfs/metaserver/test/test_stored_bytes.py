@@ -198,8 +198,8 @@ class StoredBytesTests(SynchronousTestCase):
 
     def test_newer_command(self) -> None:
         """A command with more fields than are known stops the member, which would else part from the others (S39)."""
-        entry = table.encode_command(1, commands.NodeDied(1))
-        self.assertEqual(table.decode_command(entry), (1, commands.NodeDied(1)))
+        entry = table.encode_command(1, commands.NodeReturned(1))
+        self.assertEqual(table.decode_command(entry), (1, commands.NodeReturned(1)))
         self.assertRaises(table.NotUnderstood, table.decode_command, entry + b"\1")
 
     def test_failures_travel(self) -> None:

@@ -132,6 +132,15 @@ class ReportHealth:
 
 
 @record
+class ReportStopping:
+    """A chunk server tells the leader that its process ``boot`` stops in order, and takes no more requests."""
+
+    node: NodeNumber
+    incarnation: Bytes16
+    boot: Bytes16
+
+
+@record
 class SetAside:
     """A replica in quarantine.  ``whole``: it is what its footer says.  It was just read whole, or was whole when it
     was set aside and is read before it is served again.  ``expired``: its time is over, or its disk needs the space.

@@ -8,7 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
-from dfs.protocol.levels import DISK_STATS_LEVEL, LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL, SLOW_DISK_LEVEL
+from dfs.protocol.levels import DISK_STATS_LEVEL, LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL, REBOOT_LEVEL, SLOW_DISK_LEVEL
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, MessageText
 from dfs.protocol.messages.health import DiskInfo, DiskStats, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
@@ -185,6 +185,7 @@ class ChunkServerInfo:
     stats: Annotated[DiskStats | None, Since(DISK_STATS_LEVEL)] = None
     sync_us: Annotated[U64, Since(SLOW_DISK_LEVEL)] = 0
     is_slow: Annotated[bool, Since(SLOW_DISK_LEVEL)] = False
+    repair_in_ms: Annotated[U64 | None, Since(REBOOT_LEVEL)] = None  # while repair waits for its whole machine
 
 
 @record

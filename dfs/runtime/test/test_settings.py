@@ -49,6 +49,7 @@ class ResolveTests(SynchronousTestCase):
                 "DFS_REPAIR_STREAMS": 2,
                 "DFS_MOVE_RATE": 0,
                 "DFS_NODE_MOVE_RATE": 100 << 20,
+                "DFS_MACHINE_WAIT": 600.0,
                 "DFS_SETTLE_AFTER": 600.0,
                 "DFS_SCRUB_PERIOD": 30 * 86400.0,
                 "DFS_SEGMENTS": "on",

@@ -76,6 +76,7 @@ class ClusterSettings:
     heartbeat_interval: float = 0.5
     suspect_after: float = 1.5
     dead_after: float = 3.0
+    machine_wait: float = 0.0  # most chunk servers have a host of their own here, and stand for a disk
     probe_interval: float = 1.0
     lease: float = 6.0
     upload_ttl: float = 15.0
@@ -378,6 +379,7 @@ class SimulatedCluster:
                 heartbeat_interval=settings.heartbeat_interval,
                 suspect_after=settings.suspect_after,
                 dead_after=settings.dead_after,
+                machine_wait=settings.machine_wait,
                 lease=settings.lease,
                 large_chunk=settings.large_chunk,
                 upload_ttl=settings.upload_ttl,

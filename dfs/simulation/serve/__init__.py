@@ -16,6 +16,7 @@
     owner      what the owner types and sees
     events     the faults and actions that a seed draws
     slowness   the event of a slow drive, which must slow nobody
+    reboots    the orderly reboot, which the other machines must hardly notice
     ageing     events that cross the small thresholds
     images     events that bring an older state back
     unequal    checks a cluster with a small machine or a witness

@@ -29,6 +29,7 @@ RAFT_TICK = 0.2
 DEAD_AFTER = 8.0
 """Seconds; with RAFT_TICK and the times of reports, the only settings that are not the defaults.  They keep a run
 short."""
+MACHINE_WAIT = 5 * DEAD_AFTER
 
 
 @frozen
@@ -180,6 +181,7 @@ def _member(
         heartbeat_interval=DEAD_AFTER / 4,
         suspect_after=DEAD_AFTER / 2,
         dead_after=DEAD_AFTER,
+        machine_wait=MACHINE_WAIT,
         lowers_quorum=True,
         is_backed_up=True,
         upload_ttl=lifetimes.upload,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Callable
 
 from attrs import evolve
@@ -71,6 +72,7 @@ class ServedMachine:
         self.defects: list[Failure] = []
         self.on_message: Callable[[str], None] = lambda message: None
         self._made = 0
+        self._signals: list[int] = []
         self._messages_before_start = 0
 
     def move_behind_vpn(self) -> None:
@@ -142,6 +144,7 @@ class ServedMachine:
         """
         self.kill()
         self.service = None
+        self._signals = []
         self.host.restart()
         self.system.mounts = {path: files for path, files in self.system.mounts.items() if not files.is_shut_down}
         metadata = self.metadata if self.metadata in self.drives and not self.leaves_out else ""
@@ -179,7 +182,7 @@ class ServedMachine:
         gateway_addresses = GatewayAddresses(Address(self.host.ip, 9000), None)
         self.servers = servers = Servers(state, gateway_addresses, self.launcher, self.launcher, runtime, self._log)
         self.service = service = Service(state, servers, runtime, DEAD_AFTER, self._log)
-        await service.run((), is_new, recover, self, peers)
+        await service.run(self._signals, is_new, recover, self, peers)
 
     def _ended(self, outcome: Failure | None, state: Machine) -> None:
         if outcome is not None and outcome.check(CommandFailed, DFSError):
@@ -196,6 +199,10 @@ class ServedMachine:
         if "failed unexpectedly" in message:  # a disk's work has raised an error that nothing expects
             self.defects.append(Failure(AssertionError(message)))
         self.on_message(message)
+
+    def terminate(self) -> None:
+        """Send SIGTERM to `dfs serve`.  ``state`` is None once it has stopped."""
+        self._signals.append(signal.SIGTERM)
 
     def kill(self) -> None:
         """Kill `dfs serve` and its servers, as kill -9 does."""

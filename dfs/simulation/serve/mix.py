@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from dfs.simulation.serve import ageing, events, images, slowness, unequal
+from dfs.simulation.serve import ageing, events, images, reboots, slowness, unequal
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.launcher import Lifetimes
 from dfs.simulation.thresholds import table
@@ -37,6 +37,7 @@ KINDS: tuple[tuple[tuple[Event, ...], float], ...] = (
     ((events.process_is_killed,), 1.0),
     ((events.power_is_cut, events.machine_boots), 2.0),
     ((events.machine_boots, events.disks_swap), 3.0),
+    ((reboots.machine_reboots,), 2.0),
     ((images.drives_are_put_back,), 9.0),
     ((images.image_is_plugged,), 1.0),
     ((images.drive_is_lent,), 2.0),

@@ -147,6 +147,8 @@ def _trouble(disk: Disk, layout: Layout, problem: ProblemKind | None) -> str:
     """The word that the page shows for what is wrong with a disk, or ""."""
     if disk.state is NodeState.DEAD and disk.condition is DiskState.SOUND and layout.starter is Starter.SERVE:
         return "missing"
+    if disk.is_stopped:
+        return "stopped"
     if trouble := CONDITIONS.get(disk.condition) or STATES.get(disk.state, disk.state.name.lower()):
         return trouble
     if problem is ProblemKind.FULL:

@@ -161,11 +161,18 @@ def _readmit(state: Transaction, command: RegisterNode) -> NodeRegistered:
 def died(state: Transaction, command: NodeDied) -> Changed:
     """Record a node as dead, unless its maintenance is still running."""
     record = _node(state, command.node)
-    if record.standing == Standing.MAINTENANCE and state.life(command.node).until_ms > state.head.time_ms:
+    life = state.life(command.node)
+    is_awaited = command.awaited_until_ms > 0 and life.wish == DesiredState.STAY
+    is_excused = record.standing == Standing.MAINTENANCE and life.until_ms > state.head.time_ms
+    if is_excused and not (is_awaited and life.is_awaited):
         return Changed(0)
     state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
     if record.standing == Standing.DEAD:
         return Changed(0)
+
+    if is_awaited or life.is_awaited:
+        until_ms = command.awaited_until_ms if is_awaited else 0
+        state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=until_ms, is_awaited=is_awaited))
     return _set_standing(state, command.node, Standing.DEAD, EventKind.DEAD)
 
 
@@ -176,19 +183,24 @@ def _return(state: Transaction, node: int) -> Changed:
     life = state.life(node)
     now = state.head.time_ms
     returns = min(life.returns + 1, MAX_RETURNS) if now - life.returned_ms < FLAPPING_WINDOW_MS else 1
-    state.put(schema.NODE_ADMIN, node, evolve(life, returned_ms=now, returns=returns, until_ms=0))
+    state.put(schema.NODE_ADMIN, node, evolve(life, returned_ms=now, returns=returns, until_ms=0, is_awaited=False))
     standing = Standing.ALIVE if life.wish == DesiredState.STAY else Standing.DRAINING
     return _set_standing(state, node, standing, EventKind.RETURNED)
 
 
 def returned(state: Transaction, command: NodeReturned) -> Changed:
-    """Record a dead node as alive again.  Raises Forbidden if its name now belongs to another folder."""
+    """Record a dead or stopped node as alive again.  Raises Forbidden if its name now belongs to another folder."""
     record = state.node(command.node)
     if record is not None and state.number(schema.NODE_NAMES, record.name) != command.node:
         raise Forbidden(f"the name {quoted(record.name)} belongs to another folder now")
-    if record is not None and record.standing != Standing.DEAD:
+    if record is None or record.standing == Standing.DEAD:
+        return _return(state, command.node)
+
+    life = state.life(command.node)
+    if not life.is_awaited:
         return Changed(0)
-    return _return(state, command.node)
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=0, is_awaited=False))
+    return _set_standing(state, command.node, Standing.ALIVE, EventKind.MAINTENANCE_ENDED, "it has started again")
 
 
 def pin(state: Transaction, command: PinMember) -> MemberPinned:
@@ -225,7 +237,7 @@ def drain(state: Transaction, command: DrainNode) -> Changed:
     life = state.life(command.node)
     if life.wish != DesiredState.STAY:
         return Changed(0)
-    state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.DRAIN), until_ms=0))
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.DRAIN), until_ms=0, is_awaited=False))
     state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
     standing = Standing.DEAD if record.standing == Standing.DEAD else Standing.DRAINING
     return _set_standing(state, command.node, standing, EventKind.DRAINING)
@@ -257,21 +269,34 @@ def drained(state: Transaction, command: NodeDrained) -> Changed:
 def begin_maintenance(state: Transaction, command: BeginMaintenance) -> Changed:
     record = _node(state, command.node)
     life = state.life(command.node)
-    if record.standing not in (Standing.ALIVE, Standing.MAINTENANCE):
+    if record.standing not in (Standing.ALIVE, Standing.MAINTENANCE) and not life.is_awaited:
         raise BadRequest(f"{_standing(record)}: only what is alive can be away")
     if not state.head.time_ms < command.until_ms <= state.head.time_ms + MAX_MAINTENANCE_MS:
         raise BadRequest(f"maintenance may last up to {MAX_MAINTENANCE_MS // 3_600_000} hours")
-    state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=command.until_ms))
+
+    is_awaited = life.is_awaited or command.is_awaited
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=command.until_ms, is_awaited=is_awaited))
+    if life.is_awaited:
+        state.notify(NodeChanged(command.node))
+        return Changed(1)
     seconds = (command.until_ms - state.head.time_ms) // 1000
-    return _set_standing(state, command.node, Standing.MAINTENANCE, EventKind.MAINTENANCE, f"for {seconds} s")
+    detail = f"its machine was stopped; for up to {seconds} s" if is_awaited else f"for {seconds} s"
+    return _set_standing(state, command.node, Standing.MAINTENANCE, EventKind.MAINTENANCE, detail)
 
 
 def end_maintenance(state: Transaction, command: EndMaintenance) -> Changed:
+    """End a node's maintenance, or the wait for its machine.  An awaited node has not returned, so it is dead then."""
     record = _node(state, command.node)
     life = state.life(command.node)
-    if record.standing != Standing.MAINTENANCE or (command.lapsed and life.until_ms > state.head.time_ms):
+    is_running = record.standing == Standing.MAINTENANCE or life.is_awaited
+    if not is_running or (command.lapsed and life.until_ms > state.head.time_ms):
         return Changed(0)
-    state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=0))
+
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=0, is_awaited=False))
+    if life.is_awaited:
+        state.notify(NodeChanged(command.node))
+        died(state, NodeDied(command.node))
+        return Changed(1)
     return _set_standing(
         state, command.node, Standing.ALIVE, EventKind.MAINTENANCE_ENDED, "lapsed" if command.lapsed else ""
     )
@@ -287,6 +312,8 @@ def remove(state: Transaction, command: RemoveNode) -> Changed:
         )
     if life.wish == DesiredState.REMOVE:
         return Changed(0)
+    if life.is_awaited:
+        life = evolve(life, until_ms=0, is_awaited=False)
     state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.REMOVE)))
     state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
     return _set_standing(state, command.node, Standing(record.standing), EventKind.REMOVING)
