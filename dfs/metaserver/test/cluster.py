@@ -47,6 +47,7 @@ class Meta:
                 heartbeat_interval=1.0,
                 suspect_after=3.0,
                 dead_after=6.0,
+                machine_wait=0.0,  # each chunk server has a host of its own here, and stands for a disk
                 segment_length=1 << 20,
             )
         )

@@ -23,6 +23,7 @@ __all__ = ["WAIT_TIMEOUT", "QUICK", "TIMEOUT", "RealClusterCase", "end"]
 
 QUICK = {
     "DFS_DEAD_AFTER": "4",
+    "DFS_MACHINE_WAIT": "8",
     "DFS_SUSPECT_AFTER": "2",
     "DFS_HEARTBEAT_INTERVAL": "0.3",
     "DFS_READ_GRACE": "0",  # what is deleted gives its space back at once
