@@ -126,6 +126,16 @@ def read_mount_table() -> str:
         return os.fsdecode(file.read())
 
 
+def listed_in_fstab(fstab: str = "/etc/fstab") -> set[str]:
+    """The mount points that the system should mount."""
+    try:
+        with open(fstab, "rb") as file:
+            rows = [line.split() for line in os.fsdecode(file.read()).splitlines()]
+    except OSError:
+        return set()
+    return {unescaped(row[1]).rstrip("/") for row in rows if row[1:] and row[0][0] != "#" and row[1][0] == "/"} - {""}
+
+
 def mounts_in(table: str) -> Iterator[Mount]:
     for line in table.splitlines():
         head, _, tail = line.partition(" - ")

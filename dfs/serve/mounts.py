@@ -23,7 +23,6 @@ from dfs.disk.file_systems import (
     mounts_in,
     read_mount_table,
     risk_of,
-    unescaped,
 )
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import replace_file
@@ -176,16 +175,6 @@ def _content(path: str, skip: int = 0) -> str:
             return file.read(1 << 16)[skip:].decode(errors="replace").strip(" \n\0")
     except OSError:
         return ""
-
-
-def listed_in_fstab(fstab: str = "/etc/fstab") -> set[str]:
-    """The mount points that the system should mount."""
-    try:
-        with open(fstab, "rb") as file:
-            rows = [line.split() for line in os.fsdecode(file.read()).splitlines()]
-    except OSError:
-        return set()
-    return {unescaped(row[1]).rstrip("/") for row in rows if row[1:] and row[0][0] != "#" and row[1][0] == "/"} - {""}
 
 
 def _config_path(name: str) -> str:

@@ -16,6 +16,7 @@ from attrs import frozen
 
 from dfs.client.outage_file import OutageFile
 from dfs.disk.errors import DiskError
+from dfs.disk.file_systems import listed_in_fstab
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk, translated
 from dfs.protocol.messages import ServeOutage
@@ -169,7 +170,7 @@ class RealSystem:
         return mounts.hardware_of(device)
 
     def mount_points(self) -> set[str]:
-        return mounts.listed_in_fstab() | set(mounts.remembered().values())
+        return listed_in_fstab() | set(mounts.remembered().values())
 
     def mount_roots(self) -> dict[str, str]:
         return mounts.remembered(mounts.ROOTS)

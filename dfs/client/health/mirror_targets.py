@@ -16,7 +16,7 @@ from dfs.protocol.messages.mirrors import split_target
 
 FLAGS = ("--profile", "--endpoint-url", "--from")
 
-_TITLE = re.compile(r"(?P<address>(?:s3://|dfs:).*?/)(?: at \S*)?")
+_TITLE = re.compile(r"(?P<address>(?:s3://|dfs:|/).*?/)(?: at \S*)?")
 
 
 def with_flags(title: str, flags: Mapping[str, str | None]) -> str:

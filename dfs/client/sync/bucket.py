@@ -217,6 +217,10 @@ class Service(ABC):
         self._spacing.note(at["Bucket"], at["Key"])
         return result
 
+    async def check_room(self, size: int) -> None:
+        """Raises Full if a file of this size is known not to fit."""
+        return
+
     def note_age(self, at: Mapping[str, str], answer: Mapping[str, Any]) -> None:
         """Delay the next write of an object that an answer shows to be new.  Another process may have written it."""
         # Both times have whole seconds, so they may differ by one although next to no time has passed.

@@ -84,6 +84,7 @@ class Sender:
         if is_note(path):
             raise Refused("dfs keeps this name for its notes on open uploads", "rename it")
         if file.size <= PART_SIZE:
+            await self.bucket.service.check_room(file.size)
             await self._send_whole(path, await self._body(file, self._new_seed()))
             advance(file.size)
         else:
@@ -164,6 +165,8 @@ class Sender:
     async def _send_parts(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
         wanted = Note(await self._source(), file.info.name, path, self._fingerprint(file.info), seed=self._new_seed())
         resumed = await self._resume(wanted)
+        if resumed is None:
+            await self.bucket.service.check_room(file.size)
         body = await self._body(file, resumed[0].seed if resumed else wanted.seed)
         note, parts = resumed or (await self._create(wanted, body), {})
         is_noted = resumed is not None
@@ -249,7 +252,8 @@ class Sender:
                 else:
                     advance(max(0, min(size, body.file.size - offset)))  # progress counts the file's bytes
 
-        await gather(self.route.runtime.reactor, (work() for _ in range(PARTS_AT_ONCE)))
+        at_once = 1 if self.bucket.service.is_directory else PARTS_AT_ONCE  # a disk takes them in order
+        await gather(self.route.runtime.reactor, (work() for _ in range(at_once)))
         if errors:
             raise errors[0]
 

@@ -4,9 +4,10 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.disk.file_systems import listed_in_fstab
 from dfs.serve.admission import Surroundings, objection, replaced_by
 from dfs.serve.contents import read_folder
-from dfs.serve.mounts import FileSystem, find, listed_in_fstab
+from dfs.serve.mounts import FileSystem, find
 from dfs.serve.record import KnownDisk
 from dfs.serve.system import RealSystem
 

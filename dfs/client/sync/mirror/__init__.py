@@ -5,6 +5,7 @@ A mirror works in *rounds*, each of which copies one snapshot.  The routes of df
 options    the options, and what the caller provides: a runtime, clients, an observer
 locations  where a copy lies: a bucket, or a folder of another cluster; fencing
 keys       finds the key of an encrypted copy
+removable  a folder as the target: its preparation, and whether its disk is there
 state      the file in the copy that says which mirror owns it, and how far that has got
 descent    checks that the source still has all that the copy was given
 census     counts the folder's files, so that a copy that lacks some is noticed

@@ -14,8 +14,8 @@ from dfs.client.folders import under
 from dfs.client.sync.compare import Entry, Listing
 from dfs.client.sync.mirror import past
 from dfs.client.sync.mirror.keys import load_with
-from dfs.client.sync.mirror.locations import BucketLocation, Location, open_location
-from dfs.client.sync.mirror.options import Setup, check_location
+from dfs.client.sync.mirror.locations import BucketLocation, Location, directory_service, open_location
+from dfs.client.sync.mirror.options import Setup, check_location, is_directory
 from dfs.client.sync.mirror.state import State
 from dfs.client.sync.options import S3, SCHEME
 from dfs.protocol.messages import ALL_BUCKETS
@@ -86,10 +86,20 @@ async def open_copy(
         return copy
 
     check_location(address)
+    top_address, path = await _split(setup, address)
+    async with open_location(setup, top_address) as top:
+        yield await _find(top, path, at, load)
+
+
+async def _split(setup: Setup, address: str) -> tuple[str, str]:
+    """Split an address into that of its bucket or marked folder, and the path within."""
+    if is_directory(address):
+        async with directory_service(setup, address) as directory:
+            await directory.find_top()
+            return directory.url, address.removeprefix(directory.url).removeprefix("/")
     scheme = S3 if address.startswith(S3) else SCHEME
     bucket, _, path = address.removeprefix(scheme).partition("/")
-    async with open_location(setup, scheme + bucket) as top:
-        yield await _find(top, path, at, load)
+    return scheme + bucket, path
 
 
 async def _load(present: Location, at: str | None) -> Copy:

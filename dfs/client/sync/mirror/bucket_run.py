@@ -19,6 +19,7 @@ from dfs.client.sync.mirror.catalog import owner_of
 from dfs.client.sync.mirror.locations import FolderLocation, Location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.pace import Pace
+from dfs.client.sync.mirror.removable import DiskNotes
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.run import MAX_BACKOFF, MAX_REST, Runner, check_owner, cut_text
 from dfs.client.sync.mirror.state import OWN_FILES, State, StateDamaged, StateEncrypted
@@ -45,6 +46,7 @@ class BucketRunner(Runner):
         self._cluster = cluster
         self._number = number
         self._pace = pace
+        self._disk = DiskNotes(False)  # the mirror of all buckets tells of its disk
         self._retry_pause = 0.0  # after the last of some failed tries in a row, or 0
         self._former_owners: Collection[str] = ()
         self._settings: dict[str, Any] = {}

@@ -1,11 +1,14 @@
-"""The two kinds of location that hold a mirror's copy: a bucket, or a folder of another cluster."""
+"""The two kinds of location that hold a mirror's copy: a bucket, or a folder of another cluster.
+
+A folder of this machine answers as a bucket does (dfs.client.sync.directory).
+"""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 from urllib.parse import urlsplit
 
 from attrs import evolve, field, frozen
@@ -20,7 +23,7 @@ from dfs.client.sync.exclude import Excludes
 from dfs.client.sync.identity import UploadTimes
 from dfs.client.sync.mirror.descent import lineage_of
 from dfs.client.sync.mirror.lost import Read
-from dfs.client.sync.mirror.options import Setup, check_can_encrypt, check_location, prefix_of
+from dfs.client.sync.mirror.options import Setup, check_can_encrypt, check_location, is_directory, prefix_of
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State, decode, decrypt, encrypt
 from dfs.client.sync.options import S3, SCHEME
 from dfs.client.sync.route import FlatRoute
@@ -32,6 +35,7 @@ from dfs.raft.survivor import epoch_of
 
 if TYPE_CHECKING:
     from dfs.client.sync.bucket import Bucket
+    from dfs.client.sync.directory.service import DirectoryService
     from dfs.client.sync.layout import Known, Layout
 
 JSON = "application/json"
@@ -280,6 +284,8 @@ class BucketLocation:
 
     async def site(self) -> Site:
         service = self.bucket.service
+        if service.is_directory:
+            return Site("", "", self.title)
         url = urlsplit(self.bucket.service.url)
         host = url.netloc.rpartition("@")[2]  # without a password
         return Site(await service.host_id(self.bucket.name), f"{self.bucket.name}/", f"{self.title} at {host}")
@@ -322,22 +328,44 @@ Location = FolderLocation | BucketLocation
 
 
 @asynccontextmanager
-async def open_location(setup: Setup, text: str) -> AsyncIterator[Location]:
-    """Connect to the bucket or the folder that ``text`` names.  Raises CommandFailed, UsageError, Unavailable."""
+async def open_location(setup: Setup, text: str, writes: bool = False) -> AsyncIterator[Location]:
+    """Connect to the bucket or the folder that ``text`` names.  Raises CommandFailed, UsageError, Unavailable.
+
+    :param writes: the caller runs the mirror.  A folder of this machine is then locked whenever it is read.
+    """
     check_location(text)
     check_can_encrypt(text, setup.key is not None)
-    async with _connected(setup, text) as location:
+    async with _connected(setup, text, writes) as location:
         yield location.encrypted(setup.key) if setup.key and isinstance(location, BucketLocation) else location
 
 
 @asynccontextmanager
-async def _connected(setup: Setup, text: str) -> AsyncIterator[Location]:
+async def _connected(setup: Setup, text: str, writes: bool = False) -> AsyncIterator[Location]:
     if text.startswith(S3):
         async with open_service(setup.transfer, setup.runtime, setup.observer.warn) as service:
             from dfs.client.sync.bucket import Bucket
 
             name, _, key = text.removeprefix(S3).partition("/")
             yield BucketLocation(setup, Bucket(service, name, under(key)), under(text))
+    elif is_directory(text):
+        from dfs.client.sync.bucket import Bucket
+
+        async with directory_service(setup, text, writes) as directory:
+            path = await directory.find_top()
+            yield BucketLocation(setup, Bucket(directory, "", under(path)), under(text))
     else:
         async with setup.copy_cluster() as client:
             yield FolderLocation(setup, client, prefix_of(text), SCHEME + prefix_of(text))
+
+
+def directory_service(setup: Setup, path: str, writes: bool = False) -> AbstractAsyncContextManager[DirectoryService]:
+    from dfs.client.sync.directory.service import open_directory
+
+    return open_directory(setup.runtime, setup.drives, path.rstrip("/"), writes, setup.keep, setup.observer.warn)
+
+
+def directory_of(location: Location) -> DirectoryService | None:
+    """The service of a location that lies in a folder of this machine."""
+    if isinstance(location, BucketLocation) and location.bucket.service.is_directory:
+        return cast("DirectoryService", location.bucket.service)
+    return None

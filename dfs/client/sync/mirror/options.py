@@ -13,6 +13,7 @@ from dfs.client.base import BaseClient
 from dfs.client.folders import under
 from dfs.client.health.mirror_targets import with_flags
 from dfs.client.names import check_name
+from dfs.client.sync.directory.drives import Drives, RealDrives
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import BUCKET, S3, SCHEME, ServiceKeys, TransferOptions
 from dfs.client.sync.route import Budget, RateLimit
@@ -38,6 +39,8 @@ class Setup:
     :ivar budget: is set where several buckets are copied at once.
     :ivar copy_login_file: the path of the login for ``copy_cluster``, if it came from a file.
     :ivar stored, secrets: the mirror's stored target, if that is the one in use.
+    :ivar keep: seconds for which a folder of this machine keeps replaced and deleted files.  None changes nothing.
+    :ivar drives: the file systems on which such a folder lies.
     :ivar key: that of an encrypted mirror.  A location that is opened with it accepts nothing else.
     """
 
@@ -51,6 +54,8 @@ class Setup:
     copy_login_file: str = ""
     stored: MirrorTarget | None = None
     secrets: TargetSecrets = field(default=TargetSecrets(), repr=False)
+    keep: int | None = None
+    drives: Drives = field(factory=RealDrives)
     key: MirrorKey | None = None
 
     def with_stored(self, target: MirrorTarget, secrets: TargetSecrets) -> Setup:
@@ -58,7 +63,9 @@ class Setup:
         keys = None if target.is_folder else ServiceKeys(target.access_key, secrets.secret_key.decode(), target.region)
         transfer = evolve(self.transfer, endpoint_url=target.endpoint_url or None, profile=None, keys=keys)
         key = MirrorKey.decode(secrets.encryption) if target.is_encrypted else None
-        return evolve(self, transfer=transfer, stored=target, secrets=secrets, key=key)
+        return evolve(
+            self, transfer=transfer, stored=target, secrets=secrets, keep=-(-target.keep_ms // 1000) or None, key=key
+        )
 
     async def for_target(self, name: str, target: str) -> tuple[Setup, str]:
         """The setup and the address for a command on the mirror ``name``.  The ``target`` "" stands for the stored one,
@@ -97,7 +104,7 @@ class Setup:
 class MirrorOptions:
     """The options for running the mirror ``name``.  The constructor raises UsageError.
 
-    :ivar target: ``dfs:FOLDER`` or ``s3://BUCKET/PREFIX``.
+    :ivar target: ``dfs:FOLDER``, ``s3://BUCKET/PREFIX``, or the absolute path of a folder of this machine.
     :ivar limit: bytes a second.
     :ivar interval: seconds between two rounds.  With None, pace.py decides.
     :ivar once: end when the target is up to date.
@@ -137,12 +144,22 @@ def names_mirror(address: str) -> bool:
     return bool(MIRROR_NAME.fullmatch(address.partition("/")[0]))
 
 
+def is_directory(text: str) -> bool:
+    """Whether an address is that of a folder of this machine."""
+    return text.startswith("/")
+
+
 def check_location(text: str) -> None:
-    """Check that ``text`` names a bucket or a folder of a cluster.  Raises UsageError, BadName."""
+    """Check that ``text`` names a bucket, or a folder of a cluster or of this machine.  Raises UsageError, BadName."""
     if text.startswith(SCHEME):
         prefix_of(text)
+    elif is_directory(text):
+        if not text.strip("/") or not text.isprintable():
+            raise UsageError(f"{text!r} cannot hold a backup", "name a folder on another disk, such as /mnt/usb")
     elif not text.startswith(S3) or not BUCKET.fullmatch(text.removeprefix(S3)):
-        raise UsageError(f"{text!r} is neither {S3}BUCKET/PREFIX nor {SCHEME}FOLDER", "")
+        raise UsageError(
+            f"{text!r} is neither {S3}BUCKET/PREFIX nor {SCHEME}FOLDER", "a folder of this machine begins with /"
+        )
 
 
 def check_can_encrypt(target: str, is_encrypted: bool) -> None:
@@ -167,5 +184,9 @@ def check_logins(location: str, transfer: TransferOptions, for_copy: bool, for_f
             raise UsageError("a bucket takes no dfs login", "choose its service with --profile or --endpoint-url")
         return
     transfer.check_no_service("place")
+    if is_directory(location):
+        if for_copy:
+            raise UsageError("a folder of this machine takes no dfs login", "leave it out")
+        return
     if not (for_copy or for_folder):
         raise UsageError("two clusters are needed", f"give a login for the other one with {flags}")

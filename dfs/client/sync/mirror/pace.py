@@ -49,6 +49,9 @@ class Pace:
             self._last_stamp = max(mirror.position, mirror.round)
             self._ends_at = self._clock.seconds() + self.period
 
+    def end_period(self) -> None:
+        self._ends_at = -inf
+
     def allows_snapshot(self, mirror: Mirror) -> bool:
         """Whether this folder has had no snapshot in the present period."""
         return not self.is_in_period or max(mirror.position, mirror.round) <= self._last_stamp

@@ -2,7 +2,8 @@
 helps against ransomware.
 
 The target keeps it, and thins it out, by rules that the mirror's key cannot change: a cluster by the schedules and the
-window of its top folder, a bucket by its versions.  The mirror only tells a cluster when a round is finished.
+window of its top folder, a bucket by its versions, a folder of this machine by its mark.
+The mirror only tells a cluster when a round is finished.
 
 A time is looked up by the target's clock.  The source's may be wrong, or in the hands of whoever damaged the files.
 """
@@ -16,7 +17,7 @@ from attrs import evolve, frozen
 
 from dfs.client.errors import BadTime, HistoryGone
 from dfs.client.health.words import count
-from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation, Location
+from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation, Location, directory_of
 from dfs.client.sync.mirror.state import OWN_FILES, STATE, State, StateDamaged
 from dfs.client.sync.objects import is_repaired
 from dfs.client.times import parse_time, show_time
@@ -63,6 +64,8 @@ async def keep(location: Location, is_finished: bool) -> Past:
     Have the target keep its past, after a round has saved its state.  Only a finished round gets snapshots, so none are
     thinned out while deletes are held.
     """
+    if directory := directory_of(location):
+        await directory.end_round()
     if isinstance(location, BucketLocation):
         return Past(await location.bucket.has_versions())
     history = (await location.client.folders.info(top_folder(location.prefix))).history

@@ -7,8 +7,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.client.errors import BadRequest, DFSError, Unavailable
+from dfs.client.sync.mirror import removable
 from dfs.client.sync.mirror.catalog import owner_of
-from dfs.client.sync.mirror.locations import BucketLocation, open_location
+from dfs.client.sync.mirror.locations import BucketLocation, directory_of, open_location
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.run import cut_text
 from dfs.protocol.messages import MirrorTarget, Refusal, TargetVerdict
@@ -39,7 +40,17 @@ def _refused(code: int, message: str, hint: str) -> TargetVerdict:
 
 
 async def _probe_folder(setup: Setup, target: MirrorTarget, prepares: bool) -> TargetVerdict:
-    raise BadRequest(f"{target.address} is a folder, and a mirror cannot copy to one", "name a bucket")
+    async with setup.folder_cluster() as client:
+        was_ready, warning = await removable.prepare(setup, client, target.address, is_trial=not prepares)
+    verdict = TargetVerdict(keeps_past=True, warning=cut_text(warning))
+    if not (was_ready or prepares):
+        return verdict
+    async with open_location(setup, target.address) as location:
+        directory = directory_of(location)
+        assert directory is not None
+        verdict = evolve(verdict, folder_id=(await directory.mark()).id)
+        state = await location.load()
+    return evolve(verdict, owner=owner_of(state), owner_folder=state.folder) if state else verdict
 
 
 async def _probe_bucket(setup: Setup, target: MirrorTarget) -> TargetVerdict:

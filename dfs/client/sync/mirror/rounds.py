@@ -165,7 +165,8 @@ class Round:
             self.owed = retried | self.owed
         else:
             await self._delete(partial(_sorted, set(retried)))
-            if state.is_inherited and not mirror.position:
+            has_missed_rounds = 0 < state.position < mirror.position  # as when two disks take turns
+            if (state.is_inherited and not mirror.position) or has_missed_rounds:
                 await self._delete_leftovers()
         self.held += self._last_copies.held
         if self.obstacle is not None:

@@ -14,13 +14,14 @@ from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
 from dfs.client.folders import under
 from dfs.client.results import RoundResult
-from dfs.client.sync.mirror import past
+from dfs.client.sync.directory.volume import DiskAway, Unplugged
+from dfs.client.sync.mirror import past, removable
 from dfs.client.sync.mirror.catalog import owner_of
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.giving_way import GivingWay
 from dfs.client.sync.mirror.keys import with_key_of
-from dfs.client.sync.mirror.locations import FolderLocation, Location, open_location
-from dfs.client.sync.mirror.options import MirrorOptions, Setup
+from dfs.client.sync.mirror.locations import FolderLocation, Location, directory_of, open_location
+from dfs.client.sync.mirror.options import MirrorOptions, Setup, is_directory
 from dfs.client.sync.mirror.pace import Pace, period_of
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.settings import settings_of
@@ -83,6 +84,7 @@ class Runner:
         self._setup = evolve(setup, limit=RateLimit(self._reactor, options.limit) if options.limit else None)
         self._number = int.from_bytes(setup.runtime.entropy(8)) | 1
         self._pace = Pace(self._reactor, options)
+        self._disk = removable.DiskNotes(is_directory(options.target))
         self._has_begun = self._renews = False
         self._takes_over = options.take_over
         self._confirmed = 0  # the confirmation that the last round has seen
@@ -108,6 +110,9 @@ class Runner:
                 if self._options.once or (isinstance(error, PermissionDenied) and not self._target):
                     raise
                 self._observer.problem(error, "; ".join(filter(None, (error.hint, "the mirror keeps trying"))))
+                if isinstance(error, DiskAway):
+                    await removable.wait_for_disk(self._setup, self._options.target, MAX_REST)
+                    self._pace.end_period()  # whoever has plugged it in waits for the round
             self._backoff = min(max(2 * self._backoff, 1.0), MAX_BACKOFF)
             await pause(self._reactor, self._backoff)
 
@@ -119,16 +124,42 @@ class Runner:
         try:
             setup = await with_key_of(self._setup, client, mirror.name)
             self._encrypts_since = mirror.added if setup.key else 0
-            async with open_location(setup, self._options.target) as location:
+            await self._prepare_directory(client, mirror)
+            async with open_location(setup, self._options.target, writes=True) as location:
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
                 self._takes_over = self._options.take_over or await self._may_take_over(client, location)
-                return await self._rounds(client, location)
+                await self._check_disk(mirror, location)
+                result = await self._rounds(client, location)
+                await self._disk.rest(client, mirror, location)
+                return result
         except (DFSError, CommandFailed) as error:
             with suppress(DFSError, CommandFailed):  # the source may be what is away
                 mirror, _ = await self._find(client)
                 if mirror.runner == self._number or not self._options.once or self._is_usual_target(mirror):
-                    await self._report(client, mirror, MirrorStep.REPORT, problem=cut_text(error.message))
+                    problem = "" if isinstance(error, Unplugged) else cut_text(error.message)
+                    await self._report(client, mirror, MirrorStep.REPORT, problem=problem)
+                    await self._disk.fail(client, mirror, error)
             raise
+
+    async def _prepare_directory(self, client: BaseClient, mirror: Mirror) -> None:
+        """Prepare a folder for the mirror's first round.  Later an empty folder is more likely a mount point."""
+        is_first = self._options.take_over or not (mirror.position or mirror.round or self._has_begun)
+        if is_directory(self._options.target) and is_first and self._setup.stored is None:
+            _, warning = await removable.prepare(self._setup, client, self._options.target)
+            if warning:
+                self._observer.warn(warning)
+
+    async def _check_disk(self, mirror: Mirror, location: Location) -> None:
+        """Raises DiskAway unless the disk of a stored folder is the one that was prepared, or has this mirror's copy.
+        So several disks can take turns, and a foreign one is waited out.
+        """
+        stored = self._setup.stored
+        if stored is None or (directory := directory_of(location)) is None:
+            return
+        if (await directory.mark()).id != stored.folder_id:
+            state = await location.load()
+            if state is None or (state.cluster, state.name) != (self._cluster, mirror.name):
+                raise DiskAway(f"{directory.url} is on a disk that does not have this backup", "plug the right one in")
 
     async def _may_take_over(self, client: BaseClient, location: Location) -> bool:
         """Whether a stored target still holds the copy that an admin has let this mirror take over.  The consent ends
@@ -174,9 +205,11 @@ class Runner:
                     await self._test_if_due(client, location)
                     return result
                 if self._renews:  # the next round does the same work again
+                    await self._disk.rest(client, mirror, location)
                     await pause(self._reactor, min(2 * (self._reactor.seconds() - began), MAX_REST))
             if self._is_test_due:
                 await self._test_if_due(client, location)
+            await self._disk.rest(client, mirror, location)
             await pause(self._reactor, self._options.poll_interval)
 
     async def _test_if_due(self, client: BaseClient, location: Location) -> None:
@@ -184,6 +217,7 @@ class Runner:
         began = self._reactor.seconds()
         if began < self._test_at or not (found := await client.mirrors.find(self._options.name)).is_test_due:
             return
+        await self._disk.begin_round(client, found.mirror)
         try:
             test = await spot_check(client, found, location)
         finally:
@@ -262,6 +296,7 @@ class Runner:
         if state is not None and not state.source:  # its stamps are all that can tell, and a new snapshot hides that
             await check_descent(client, mirror.name, state)
 
+        await self._disk.begin_round(client, mirror)
         is_renewed = self._renews and mirror.round and self._pace.allows_snapshot(mirror)
         step = MirrorStep.RENEW if is_renewed else MirrorStep.BEGIN
         mirror = await self._report(client, mirror, step, problem=mirror.report.problem if self._renews else "")

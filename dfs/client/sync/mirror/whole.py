@@ -82,6 +82,8 @@ class MirrorRunner(Runner):
             while True:
                 if self._is_test_due:
                     await self._test_if_due(client, location)
+                if not self._running:
+                    await self._disk.rest(client, whole, location)
                 await pause(self._reactor, self._options.poll_interval)
                 whole, _ = await self._find(client)
                 page = await client.mirrors.buckets(whole.name)
@@ -158,6 +160,7 @@ class MirrorRunner(Runner):
         elif not (owes_snapshot or self._is_reported_wrongly(whole) or has_work):
             return self._sums(whole, state.position_ms, False, began)
 
+        await self._disk.begin_round(client, whole)
         whole = await self._report(client, whole, MirrorStep.BEGIN, problem="")
         self._has_begun = True
         if has_work:

@@ -1,0 +1,64 @@
+"""Holds a directory on the file system that it is on now, and finds out whether a disk belongs there.
+
+A path leads into the empty mount point as soon as its disk is unmounted, also between a check and a write.  An open
+directory stays with its file system.  So every path of a store begins with ``/proc/self/fd/N``.  While it is held,
+`umount` says that the disk is busy.  Everything here blocks.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple, Protocol
+
+from dfs.disk.file_systems import Mount, is_within, listed_in_fstab, mount_of, read_mount_table
+from dfs.disk.interfaces import IDisk
+from dfs.disk.real import RealDisk, translated
+
+MOUNT_FOLDERS = ("/mnt", "/media", "/run/media")
+
+
+class Held(NamedTuple):
+    """A directory that ``path`` leads to on ``disk`` until ``release`` is called, whatever is unmounted meanwhile."""
+
+    disk: IDisk
+    path: str
+    release: Callable[[], None]
+
+
+class Drives(Protocol):
+    """The file systems of a machine.  The simulator has its own.  All calls raise DiskError."""
+
+    def hold(self, path: str) -> Held:
+        """Open a directory."""
+
+    def mount_of(self, path: str) -> Mount:
+        """The mount that holds a path, or would hold it."""
+
+    def lacks_its_disk(self, path: str) -> bool:
+        """Whether a path lies in a mount point on which nothing is mounted, as far as that can be told."""
+
+
+class RealDrives:
+    """The file systems that the kernel has mounted."""
+
+    def hold(self, path: str) -> Held:
+        with translated(path):
+            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        return Held(RealDisk(), f"/proc/self/fd/{descriptor}", partial(os.close, descriptor))
+
+    def mount_of(self, path: str) -> Mount:
+        with translated(path):
+            return mount_of(read_mount_table(), os.path.realpath(path))
+
+    def lacks_its_disk(self, path: str) -> bool:
+        return is_unmounted(os.path.realpath(path), self.mount_of(path).point, listed_in_fstab())
+
+
+def is_unmounted(path: str, mount_point: str, expected: set[str]) -> bool:
+    """Whether a file system should be mounted between ``mount_point``, which holds the path now, and the path.
+
+    :param expected: the mount points that the system knows of.
+    """
+    return any(is_within(path, each) and not is_within(mount_point, each) for each in (*expected, *MOUNT_FOLDERS))

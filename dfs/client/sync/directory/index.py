@@ -1,0 +1,118 @@
+"""The index of one directory: a log with a line for each version of each of its files.
+
+A file system such as exFAT has no place for a file's record, and a second small file for each would take a whole
+cluster of up to 256 KiB.  So the records of a directory share one file, which only grows until old versions expire.
+
+A line is the CRC-32 of its text in hexadecimal, a space, and a JSON object.  A line that is torn or damaged is skipped,
+and costs no other line.  Everything here blocks, and raises DiskError.
+"""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, suppress
+from typing import Any, NamedTuple
+
+from dfs.disk.interfaces import IDisk
+
+READ_LENGTH = 1 << 20
+MAX_LINE = 1 << 20
+MAX_TIME_US = 10**17  # about the year 5000
+
+
+class Line(NamedTuple):
+    """A sound line, and where it lies in its file."""
+
+    fields: dict[str, Any]
+    offset: int
+    length: int
+
+
+class Version(NamedTuple):
+    """One state of a name.  Its headers and parts stay on the disk, in the line at ``offset``.
+
+    :ivar time_us: when it was written.  It also identifies the version.
+    :ivar file: its name on the disk.  It is "" if there is no file: for a deletion, and for the marker of a folder.
+    :ivar size: -1 for a deletion.
+    :ivar length: of its line.  It is 0 for a file that was found without one.
+    """
+
+    time_us: int
+    file: str = ""
+    size: int = -1
+    etag: str = ""
+    offset: int = 0
+    length: int = 0
+
+    @property
+    def is_deletion(self) -> bool:
+        return self.size < 0
+
+    def fields(self, name: str) -> dict[str, Any]:
+        return {"name": name, "time": self.time_us, "file": self.file, "size": self.size, "etag": self.etag}
+
+
+def version_in(line: Line) -> tuple[str, Version] | None:
+    """The name and the version that a line tells of, if it is such a line.  None names a file of another directory."""
+    match line.fields:
+        case {"name": str(name), "time": int(time_us), "file": str(file), "size": int(size), "etag": str(etag)}:
+            is_here = "/" not in name + file and "\0" not in file and file not in (".", "..")
+            if is_here and 0 <= time_us < MAX_TIME_US:
+                return name, Version(time_us, file, size, etag, line.offset, line.length)
+    return None
+
+
+def encode(fields: Mapping[str, Any]) -> bytes:
+    text = json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode()
+    return b"%08x %s" % (zlib.crc32(text), text)
+
+
+def decode(line: bytes) -> dict[str, Any] | None:
+    if line[:9] == b"%08x " % zlib.crc32(line[9:]):
+        with suppress(ValueError):
+            if isinstance(fields := json.loads(line[9:]), dict):
+                return fields
+    return None
+
+
+def read_lines(disk: IDisk, path: str) -> Iterator[Line]:
+    """Yield the sound lines of a log."""
+    with closing(disk.open(path, writable=False)) as file:
+        rest = b""
+        end = 0
+        while piece := file.pread(READ_LENGTH, end):
+            offset = end - len(rest)
+            end += len(piece)
+            *lines, rest = (rest + piece).split(b"\n")
+            rest = rest[-MAX_LINE:]
+            for line in lines:
+                if (fields := decode(line)) is not None:
+                    yield Line(fields, offset, len(line))
+                offset += len(line) + 1
+
+
+def read_line(disk: IDisk, path: str, version: Version) -> dict[str, Any]:
+    """All fields of a version's line.  There are none if it has no line, or if that has changed."""
+    if not version.length:
+        return {}
+    with closing(disk.open(path, writable=False)) as file:
+        fields = decode(file.pread(version.length, version.offset)) or {}
+    return fields if fields.get("time") == version.time_us else {}
+
+
+def append(disk: IDisk, path: str, rows: Iterable[Mapping[str, Any]]) -> list[Line]:
+    """Add lines to a log, and sync it.  The name of a new log is not synced."""
+    with closing(disk.open(path, create=True)) as file:
+        start = file.size()
+        is_torn = start > 0 and file.pread(1, start - 1) != b"\n"
+        content = bytearray(b"!\n" if is_torn else b"")  # a line that only lacks its end must not come to count now
+        lines = []
+        for fields in rows:
+            line = encode(fields)
+            lines.append(Line(dict(fields), start + len(content), len(line)))
+            content += line + b"\n"
+        file.pwrite([content], start)
+        file.sync()
+    return lines

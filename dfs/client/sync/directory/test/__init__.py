@@ -1,0 +1,1 @@
+"""Tests of a folder as the target of a mirror."""

@@ -1,0 +1,105 @@
+"""What a mirror does besides its rounds if the target is a folder of this machine, whose disk comes and goes.
+
+It prepares a new folder, warns of one that is a poor backup, and tells the cluster whether the disk is there and may be
+unplugged.  dfs.client.sync.directory stores the files.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import DFSError, PermissionDenied
+from dfs.client.sync.directory.drives import Drives
+from dfs.client.sync.directory.volume import DiskAway, holding
+from dfs.client.sync.mirror.locations import Location, directory_of, directory_service
+from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
+from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.file_systems import Durability, is_within, risk_of
+from dfs.protocol.errors import UnknownRequest, VersionMismatch
+from dfs.protocol.messages import DiskInfo, Mirror, RemovableState
+from dfs.runtime.concurrency import pause
+from dfs.runtime.errors import CommandFailed
+
+
+async def prepare(setup: Setup, client: BaseClient, path: str, is_trial: bool = False) -> tuple[bool, str]:
+    """Make a folder ready for a mirror.  Returns whether it was ready, and a warning or "".  Raises CommandFailed.
+
+    :param is_trial: only test that this could be done.
+    """
+    disks: list[DiskInfo] = []
+    with suppress(PermissionDenied):  # only an admin may see them
+        disks = [node.disk for node in await client.operator.nodes() if node.disk]
+    async with directory_service(setup, path) as service:
+        warning = await service.run(_objection, setup.drives, service.url, disks)
+        return await service.prepare(is_trial), warning
+
+
+def _device_of(drives: Drives, path: str) -> int | None:
+    """The device of a directory of this machine, or None if there is no such directory."""
+    try:
+        with holding(drives, path) as held:
+            return held.disk.stat(held.path).device
+    except DiskError:
+        return None
+
+
+def _objection(drives: Drives, path: str, disks: list[DiskInfo]) -> str:
+    """Say why a folder is a poor backup, or return "".  Raises CommandFailed if it belongs to a server.  Blocks."""
+    device = _device_of(drives, path)
+    if device is None:
+        device = _device_of(drives, path.rpartition("/")[0] or "/")
+    shared = [each.folder for each in disks if each.device == device == _device_of(drives, each.folder)]
+    if inside := next((each for each in shared if is_within(path, each)), ""):
+        raise CommandFailed(f"{path} lies in the folder of a server, {inside}", "choose a folder on another disk")
+    if shared:
+        return f"{path} is on the same disk as {shared[0]}, so both are lost together. Choose a folder on another disk."
+
+    with suppress(NotFound):
+        mount = drives.mount_of(path)
+        if (risk := risk_of(mount)) and risk.durability is Durability.TRANSIENT:
+            return f"{path} is on {risk.description}."
+        if mount.point == "/":
+            return f"{path} is on the system's disk. If another disk belongs there, mount it and set the target again."
+    return ""
+
+
+async def wait_for_disk(setup: Setup, path: str, seconds: float) -> None:
+    """Wait until a folder is back, or the seconds have passed.  Meanwhile the cluster is asked nothing."""
+    reactor = setup.runtime.reactor
+    end = reactor.seconds() + seconds
+    async with directory_service(setup, path) as service:
+        while reactor.seconds() < end:
+            with suppress(DFSError):
+                return await service.check_present()
+            await pause(reactor, POLL_INTERVAL)
+
+
+class DiskNotes:
+    """Tells the cluster the state of the target's disk, when that changes.  For other targets it does nothing."""
+
+    def __init__(self, is_directory: bool) -> None:
+        self._is_directory = is_directory
+        self._told = RemovableState.UNKNOWN
+
+    async def _tell(self, client: BaseClient, mirror: Mirror, state: RemovableState) -> None:
+        if self._is_directory and state is not self._told:
+            self._told = RemovableState.UNKNOWN  # if the answer is lost, either may hold
+            with suppress(UnknownRequest, VersionMismatch):  # a cluster that is being upgraded keeps no such note
+                await client.mirrors.note(mirror, disk=state)
+            self._told = state
+
+    async def begin_round(self, client: BaseClient, mirror: Mirror) -> None:
+        await self._tell(client, mirror, RemovableState.WRITING)
+
+    async def rest(self, client: BaseClient, mirror: Mirror, location: Location) -> None:
+        """Let go of the disk between two rounds.  Raises DiskAway if it has gone."""
+        if service := directory_of(location):
+            await service.let_go()
+            await service.check_present()
+            await self._tell(client, mirror, RemovableState.SAFE_TO_UNPLUG)
+
+    async def fail(self, client: BaseClient, mirror: Mirror, error: Exception) -> None:
+        """Call this once the location is closed."""
+        is_away = isinstance(error, DiskAway)
+        await self._tell(client, mirror, RemovableState.ABSENT if is_away else RemovableState.SAFE_TO_UNPLUG)
