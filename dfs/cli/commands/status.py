@@ -136,6 +136,13 @@ def unprotected_lines(health: Health) -> list[str]:
     return [printable(f"backup  missing for {', '.join(named)}"), f"        {hint}"]
 
 
+DISK_TEXTS = {
+    "absent": "the disk is not plugged in",
+    "writing": "the disk is in use",
+    "safe to unplug": "safe to unplug after `umount`",
+}
+
+
 def mirror_line(mirror: dict[str, Any]) -> str:
     """Format in one line how far behind a mirror is, and what holds it up."""
     lag = format_duration(mirror["lag_seconds"])
@@ -154,6 +161,8 @@ def mirror_line(mirror: dict[str, Any]) -> str:
         parts.append(f"tested on {show_time(mirror['tested_ms'])[:10]}")
     if mirror["keeps_past"] is False:
         parts.append("the target keeps no history")
+    if mirror.get("disk"):
+        parts.append(DISK_TEXTS[mirror["disk"]])
     if left_out := mirror.get("left_out"):
         parts.append(f"leaves out {', '.join(map(folder_title, left_out))}")
     where = folder_title(mirror["folder"]) + (f" to {mirror['target']}" if mirror["target"] else "")

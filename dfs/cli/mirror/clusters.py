@@ -57,7 +57,9 @@ def setup_of(
     folder, copy = (partial(_client, options, settings, runtime, own, path) for path in _logins(options))
     _, path = _logins(options)
     transfer = evolve(transfer_options(options, settings), keys=getattr(options, "service_keys", None))
-    return Setup(runtime, folder, copy, printer, transfer, copy_login_file=os.path.abspath(path) if path else "")
+    login_file = os.path.abspath(path) if path else ""
+    keep = int(getattr(options, "keep", None) or 0) or None
+    return Setup(runtime, folder, copy, printer, transfer, copy_login_file=login_file, keep=keep)
 
 
 def _name(text: str) -> str:
@@ -77,6 +79,8 @@ def parse_folder(text: str) -> str:
 def parse_place(text: str) -> str:
     if text.startswith(SCHEME):
         return parse_folder(text)
+    if text.startswith(("./", "../")):
+        text = os.path.abspath(text) + "/" * text.endswith("/")
     check_location(text)
     return text
 

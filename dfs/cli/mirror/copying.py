@@ -13,10 +13,12 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.status import folder_title
 from dfs.cli.confirm import confirm, yes_flag
+from dfs.cli.errors import UsageError
 from dfs.cli.mirror.clusters import AGAIN, check_sides, name_flag, parse_place, setup_of, transfer_flags
 from dfs.cli.mirror.targets import parse_bucket, parse_rate
 from dfs.cli.output import Bar, count, show_time
 from dfs.cli.sync import Printer
+from dfs.client.admin.mirror_targets import MIN_KEEP
 from dfs.client.errors import DFSError
 from dfs.client.health.words import without_figures
 from dfs.client.results import Mismatch, RoundResult
@@ -25,6 +27,7 @@ from dfs.client.sync.mirror import prune as pruning
 from dfs.client.sync.mirror.leftovers import PRUNE_HINT
 from dfs.client.sync.mirror.options import (
     MirrorOptions,
+    is_directory,
 )
 from dfs.client.sync.mirror.stored import run_mirror
 from dfs.client.sync.options import S3, SCHEME
@@ -116,7 +119,7 @@ async def prune(options: argparse.Namespace, settings: Settings, runtime: Runtim
 
 def _target_flags(parser: Parser) -> None:
     name_flag(parser)
-    text = f"where the copy is: {S3}BUCKET/PREFIX or {SCHEME}FOLDER (default: the stored target)"
+    text = f"where the copy is: {S3}BUCKET/PREFIX, {SCHEME}FOLDER or /mnt/usb (default: the stored target)"
     parser.add_argument("target", nargs="?", type=parse_place, help=text)
     parser.add_argument("--to", dest="target_login", metavar="FILE", help="a file with a login for the target cluster")
     transfer_flags(parser, "the cluster that has the mirror")
@@ -133,6 +136,7 @@ def _run_flags(parser: Parser) -> None:
         metavar="TIME",
         help="between rounds (default: a change is copied within 10s, but rounds begin 30min apart)",
     )
+    add("--keep", type=flags.duration, metavar="TIME", help="how long a folder such as /mnt/usb keeps replaced files")
     add("--once", action="store_true", help="bring the target up to date, then exit")
     add("--take-over", action="store_true", help="with --once: use a target that is another mirror's, or was promoted")
 
@@ -157,6 +161,10 @@ def _check_clusters(options: argparse.Namespace) -> None:
     check_sides(options, "--from FILE or --to FILE")
     if options.action == "run":
         mirror_options(options)
+        if options.keep is not None and not (is_directory(options.target) and options.keep >= MIN_KEEP):
+            raise UsageError(
+                "--keep needs a folder as the target, and at least 1d", "`dfs mirror change` changes a stored one"
+            )
 
 
 def parse_run(words: Sequence[str]) -> argparse.Namespace:

@@ -175,9 +175,8 @@ def _add_flags(parser: Parser) -> None:
     parser.add_argument(
         "--alarm-after",
         type=flags.duration,
-        default=ALARM_AFTER,
         metavar="TIME",
-        help="raise an alarm when it lags or fails for longer than this (default: 1h)",
+        help="raise an alarm when it lags or fails for longer than this (default: 1h, and 7d with a folder as --to)",
     )
     target_flags(parser)
 
@@ -196,6 +195,8 @@ def _check_add(options: argparse.Namespace) -> None:
         raise UsageError("--leave-out works only with --all", "")
     if not options.to and (given := given_flags(options)):
         raise UsageError(f"{given[0]} works only with --to", "name the target with --to")
+    if options.alarm_after is None and not options.to:
+        options.alarm_after = ALARM_AFTER
     options.secret_key = read_secret(options)
 
 

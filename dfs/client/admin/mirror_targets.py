@@ -22,6 +22,8 @@ from dfs.runtime.concurrency import pause
 S3 = "s3://"
 MIN_RATE_LIMIT = 10_000  # bytes a second
 DEFAULT_KEEP = 30 * 86400.0  # seconds for which a folder keeps replaced and deleted files
+MIN_KEEP = 86400.0
+FOLDER_ALARM_AFTER = 7 * 86400.0  # its disk is meant to be away
 TEST_TIMEOUT = 90.0
 TEST_POLL_INTERVAL = 0.5
 
@@ -87,6 +89,8 @@ def stored_form(target: Target) -> tuple[m.MirrorTarget, m.TargetSecrets]:
 def _folder_form(target: Target) -> m.MirrorTarget:
     if target.endpoint_url or target.region or target.access_key or target.secret_key:
         raise BadRequest("a folder takes no URL, region or keys", f"those are for a target that begins with {S3}")
+    if target.keep is not None and target.keep < MIN_KEEP:
+        raise BadRequest("a folder keeps replaced files for at least a day", "write the time as in 7d")
     keep_ms = milliseconds(DEFAULT_KEEP if target.keep is None else target.keep)
     return m.MirrorTarget(os.path.normpath(target.address), machine=target.machine, keep_ms=keep_ms)
 
@@ -123,8 +127,13 @@ def _buckets(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(under(name.removesuffix("/")) for name in names)
 
 
+def _keeps(folder: m.MirrorTarget) -> str:
+    days = folder.keep_ms / 86_400_000
+    return f"The folder works. It keeps replaced and deleted files for {days:g} day{'s' * (days != 1)}."
+
+
 def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -> TargetTest:
-    messages = [KEEPS_PAST[verdict.keeps_past], verdict.warning]
+    messages = [_keeps(target) if target.is_folder else KEEPS_PAST[verdict.keeps_past], verdict.warning]
     if target.is_encrypted:
         messages.append(ENCRYPTED)
     elif not target.is_folder:
@@ -162,7 +171,7 @@ class MirrorTargets(MirrorRecords):
         leave_out: Iterable[str] = (),
         take_over: bool = False,
         user: str = "",
-        alarm_after: float = ALARM_AFTER,
+        alarm_after: float | None = None,
         on_tested: Callable[[], None] | None = None,
     ) -> MirrorSetUp:
         """Test a target, and add a mirror to it, which `dfs serve` then runs.  If the test fails, nothing is added.
@@ -172,6 +181,7 @@ class MirrorTargets(MirrorRecords):
         :param key: the backup key of an earlier mirror.  By default a new one is made.
         :param encrypt: encrypt the files, their metadata and the settings.  Names and sizes stay visible.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
+        :param alarm_after: as for :meth:`add`.  The default is an hour, and for a folder seven days.
         :param take_over: use the target although it holds the copy of another mirror.
         :param on_tested: is called when the target has passed.  After an error before that, no mirror was added.
         :raises FileExists: a mirror has this name, or the target holds the copy of another one.
@@ -197,6 +207,8 @@ class MirrorTargets(MirrorRecords):
         stored, test = await self._prepare(name, top, stored, secrets, take_over, is_new=True)
         if on_tested:
             on_tested()
+        if alarm_after is None:
+            alarm_after = FOLDER_ALARM_AFTER if stored.is_folder else ALARM_AFTER
         new = m.NewMirror(top, user, milliseconds(alarm_after), backup_key.public_key if backup_key else b"")
         await self._change(m.ConfigureMirror, name, new, stored, secrets, test.machine, left_out, ())
         messages = *test.messages, _who_copies(name, test.machine)

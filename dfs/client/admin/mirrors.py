@@ -58,7 +58,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         is_encrypted=stored is not None and stored.is_encrypted,
         machine=details.machine,
         left_out=details.left_out,
-        disk=DISK_WORDS.get(details.disk),
+        disk=DISK_WORDS.get(details.disk) if target.startswith("/") else None,
         tested_ms=details.test.at_ms if details.test else None,
         test_problem=_finding(details.test),
     )

@@ -10,9 +10,9 @@ from dfs.metaserver.tables.clock import age_ms
 from dfs.metaserver.tables.mirrors import failing_since, list_mirrors
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.subscriptions import Progress
-from dfs.protocol.messages import ProblemKind
+from dfs.protocol.messages import ProblemKind, RemovableState
 from dfs.protocol.messages.events import LOSS_SHOWN_MS
-from dfs.protocol.messages.mirrors import RESTORED, MirrorLag, waiting
+from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, RESTORED, MirrorLag, waiting
 from dfs.runtime.units import format_duration
 
 LATE_MS = 300_000  # that events may wait for their target
@@ -65,13 +65,19 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
             f"or run `dfs mirror confirm {name} --count {held}` to delete them at the target too"
         )
 
-    limit = format_duration(mirror.alarm_ms / 1000)
-    if failing_ms > mirror.alarm_ms:
+    # A disk may be away for long, so its mirror has a late alarm.  One that is there and fails gets an early one.
+    disk = found.details.disk if mirror.report.target.startswith("/") else RemovableState.UNKNOWN
+    is_plugged_in = disk in (RemovableState.WRITING, RemovableState.SAFE_TO_UNPLUG)
+    failure_ms = min(mirror.alarm_ms, DEFAULT_ALARM_MS) if is_plugged_in else mirror.alarm_ms
+    if failing_ms > failure_ms:
+        limit = format_duration(failure_ms / 1000)
         return f"the mirror {name} has failed for more than {limit}; `dfs mirror list` shows the error; {HOLDS_SPACE}"
     if (found.lag_ms or 0) > mirror.alarm_ms:
+        limit = format_duration(mirror.alarm_ms / 1000)
         what = f"is more than {limit} behind" if mirror.position else f"has not finished its first round in {limit}"
         runner = f"`dfs serve` on {machine}" if (machine := found.details.machine) else "`dfs mirror run`"
         todo = f"check that {runner} is running, and see `dfs mirror list`"
+        todo = "plug its disk in and mount it" if disk is RemovableState.ABSENT else todo
         return f"the mirror {name} {what}; {todo}; {HOLDS_SPACE}"
     if (test := found.details.test) and test.wrong:
         return f"the weekly test of the mirror {name} has found missing or damaged files at its target"

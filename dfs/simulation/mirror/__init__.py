@@ -12,5 +12,7 @@
     damage     the target loses a file: the weekly test must find that
     backup     destroys the source or puts it back, and checks what the target gives back
     buckets    a mirror of all buckets, which come and go, and its restore
+    usb        a socket in which disks are plugged in and pulled
+    removable  a mirror to such a disk, and its restore
     hunt       draws the events of a seed
 """

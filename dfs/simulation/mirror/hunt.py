@@ -25,6 +25,7 @@ from dfs.simulation.mirror.damage import FRAGILE, damage_a_copy, is_tested_soon
 from dfs.simulation.mirror.events import EVENTS, Event, Owner
 from dfs.simulation.mirror.losses import lose_a_file
 from dfs.simulation.mirror.moments import Moments
+from dfs.simulation.mirror.removable import RemovableHunt
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, Sites
 from dfs.simulation.thresholds.draw import REAL, draw_thresholds
 from dfs.simulation.thresholds.table import Needs
@@ -128,8 +129,8 @@ def run_hunt(
     write_trace: Callable[[str], Any] | None = None,
     is_real: bool = False,
 ) -> Result:
-    """Simulate a mirror with one seed, and return the result.  One seed in four has a mirror of all buckets.  See World
-    for ``write_trace``.
+    """Simulate a mirror with one seed, and return the result.  One seed in four has a mirror of all buckets, and one in
+    eight a mirror to a USB disk.  See World for ``write_trace``.
 
     :param is_real: the seed draws no small thresholds.
     """
@@ -139,7 +140,11 @@ def run_hunt(
     thresholds = REAL if is_real else draw_thresholds(seed, offers)
     world = World(seed, write_trace)
     with LogCheck(world) as logs, thresholds.in_force():
-        hunt = BucketHunt(world, keep, thresholds) if has_all_buckets else Hunt(world, keep)
+        hunt: Hunt | BucketHunt | RemovableHunt
+        if seed % 8 == 3:
+            hunt = RemovableHunt(world, keep)
+        else:
+            hunt = BucketHunt(world, keep, thresholds) if has_all_buckets else Hunt(world, keep)
         sites = hunt.sites
         ended: Deferred[None] = Deferred()
         for part in hunt.run(), _watch(sites):

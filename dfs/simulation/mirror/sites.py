@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from dfs.client.admin.mirrors import ALARM_AFTER
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.sync.mirror.options import POLL_INTERVAL, MirrorOptions, Setup
-from dfs.client.sync.mirror.whole import MirrorRunner
+from dfs.client.sync.mirror.stored import run_mirror
 from dfs.client.sync.options import SCHEME, TransferOptions
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.security.logins import Login
@@ -23,6 +23,7 @@ from dfs.simulation.cluster.inspection import raft_term
 from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.faults import Faults, network, processes
 from dfs.simulation.faults.context import FaultContext
+from dfs.simulation.mirror.usb import UsbSocket
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import SimulatedHost, World
 
@@ -85,6 +86,7 @@ class MirrorProcess:
     :ivar interval: its --interval.  With None it keeps the default pace, with periods of half of ``alarm_after``.
     :ivar alarm_after: what the mirror is to be added with.
     :ivar login: for the source.  It allows only to read and list.
+    :ivar socket: if it is set, the disk in it has the stored target.
     :ivar ends: why it ended by itself, which it never should.
     """
 
@@ -96,6 +98,7 @@ class MirrorProcess:
         self.interval = None if is_paced else POLL_INTERVAL
         self.alarm_after = 2 * PERIOD if is_paced else ALARM_AFTER
         self.login: Login | None = None
+        self.socket: UsbSocket | None = None
         self.ends: list[str] = []
         self._traps: list[tuple[int, Callable[[], object]]] = []
         self._requests = 0
@@ -107,7 +110,11 @@ class MirrorProcess:
             clients = partial(self._client, self._source, self.login), partial(self._client, self._target, None)
             setup = Setup(self.host.restart(), *clients, transfer=TRANSFER)
             options = MirrorOptions(NAME, SCHEME + COPY, interval=self.interval)
-            run = Deferred.fromCoroutine(MirrorRunner(setup, options).run())
+            if self.socket is not None:
+                self.socket.end_process()
+                setup = evolve(setup, drives=self.socket)
+                options = evolve(options, target="", interval=POLL_INTERVAL)
+            run = Deferred.fromCoroutine(run_mirror(setup, options))
             self._runs.append(run.addErrback(lambda failure: self.ends.append(f"the mirror ended: {failure}")))
 
     def after_requests(self, count: int, delay: float, act: Callable[[], object]) -> None:

@@ -90,7 +90,7 @@ def is_marked(drives: Drives, path: str) -> bool:
 
 
 def find_top(drives: Drives, path: str) -> str | None:
-    """The nearest directory at or above a path that has a mark.  Raises DiskError if none has, and one is unreadable."""
+    """The nearest directory at or above a path that has a mark.  Raises DiskError if that cannot be told."""
     failure = None
     while path := path.rstrip("/"):
         try:

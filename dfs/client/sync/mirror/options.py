@@ -63,9 +63,8 @@ class Setup:
         keys = None if target.is_folder else ServiceKeys(target.access_key, secrets.secret_key.decode(), target.region)
         transfer = evolve(self.transfer, endpoint_url=target.endpoint_url or None, profile=None, keys=keys)
         key = MirrorKey.decode(secrets.encryption) if target.is_encrypted else None
-        return evolve(
-            self, transfer=transfer, stored=target, secrets=secrets, keep=-(-target.keep_ms // 1000) or None, key=key
-        )
+        keep = target.keep_ms // 1000 or None
+        return evolve(self, transfer=transfer, stored=target, secrets=secrets, keep=keep, key=key)
 
     async def for_target(self, name: str, target: str) -> tuple[Setup, str]:
         """The setup and the address for a command on the mirror ``name``.  The ``target`` "" stands for the stored one,
