@@ -22,6 +22,7 @@ test_install.py      `make lab`: `dfs serve --install` under a real systemd, in 
 test_slow_disks.py   `make lab`: stalls cause no election, idle disks rest, and a slow disk is avoided
 test_spinning.py     `make lab`: the emulated disk itself
 test_stolen_disk.py  `make lab`: a search of the raw image of a plain and an encrypted disk
+test_usb.py          `make lab`: a backup to a USB disk with ext4 or exFAT that is pulled during a round
 
 The first line of each other test_*.py says what it tests.
 """

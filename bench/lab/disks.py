@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import shutil
 import struct
 import subprocess
 from contextlib import ExitStack
@@ -158,9 +159,29 @@ class LoopDisk:
             run("fsfreeze", "--unfreeze", self.path)
             self._is_frozen = False
 
+    def pull(self) -> None:
+        """Pull the plug: nothing more reaches the image, and the mount stays behind."""
+        self.shut_down()
+
     def fill(self) -> Path:
         """Take all free space; returns the file that has it."""
         filler = self.path / "filler"
         size = self.image.stat().st_size
         subprocess.run(["fallocate", "--length", str(size), filler], check=False, capture_output=True)  # what fits
         return filler
+
+
+class ExfatDisk(LoopDisk):
+    """A disk with exFAT and clusters of 128 KiB, as shops sell them.  It is mounted by FUSE, which every kernel has."""
+
+    def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE) -> None:
+        if not shutil.which("mount.exfat-fuse"):
+            raise NotPermitted("exFAT needs the packages exfat-fuse and exfatprogs")
+        super().__init__(folder, name, cleanup, size, "exfat -c 128K")
+
+    def mount(self) -> None:
+        run("mount.exfat-fuse", self.device, self.path)
+        self._is_mounted = True
+
+    def pull(self) -> None:
+        self._shrink_device()

@@ -183,6 +183,7 @@ class Store:
             index.append(self._disk, f"{path}/{names.INDEX}", [{"folder": name}])
             parent.children.pop(disk_name, None)  # it was made before, and did not get that line
         parent.children[name] = disk_name
+        parent.taken.add(names.folded(disk_name, self._is_strict))
         parent.order = None
         return self.tree.at(f"{parent.path}/{disk_name}")
 

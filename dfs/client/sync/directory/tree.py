@@ -33,7 +33,7 @@ class Directory:
     :ivar versions: by name, oldest first.  The name "" is the marker of the folder itself.
     :ivar children: the names on the disk of its directories, by their true names.
     :ivar incoming: the files in it that have not got their names yet.
-    :ivar taken: the folded names on the disk of its present files, also of those that are missing or being written.
+    :ivar taken: the folded names on the disk of its directories and present files, also of staged or missing ones.
     :ivar order: the names of ``versions``, and those of ``children`` with a slash, sorted.  None after a change.
     """
 
@@ -191,6 +191,7 @@ class Tree:
         latest = directory.latest(name)
         if found.is_folder:
             directory.children[self._true_name(directory, name)] = name
+            directory.taken.add(names.folded(name, self._is_strict))
         elif not found.is_stream and (latest is None or latest.is_deletion):
             time_us = min(max(0, int(found.modified * 10**6)), index.MAX_TIME_US - 1)
             directory.add(name, Version(max(time_us, latest.time_us + 1 if latest else 0), name, found.length))

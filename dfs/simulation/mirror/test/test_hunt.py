@@ -30,9 +30,17 @@ class HuntTests(SynchronousTestCase):
             checked.update(result.operations)
         self.assertLessEqual({"restore of all", "restore of a lost file", "bucket held"}, checked)
 
+    def test_usb_disk(self):
+        """A disk that is pulled, unplugged, swapped and full gives back all files in the end."""
+        (result,) = Run(11, focus="mirror", is_real=True).results()
+        self.assertEqual(result.violations, ())
+        self.assertIn("restore from a disk", result.operations)
+
     def test_damaged_copy(self):
         """In a seed with a short week, the test finds a damaged copy, and nothing else."""
-        seeds = (seed for seed in count() if TEST_PERIOD in draw_thresholds(seed, Needs.NOTHING).values)
+        seeds = (
+            seed for seed in count() if seed % 8 != 3 and TEST_PERIOD in draw_thresholds(seed, Needs.NOTHING).values
+        )
         (result,) = Run(next(seeds), focus="mirror").results()
         self.assertEqual(result.violations, ())
         self.assertIn("repair of a copy", result.operations)
