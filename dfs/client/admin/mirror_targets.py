@@ -160,6 +160,12 @@ class MirrorTargets(MirrorRecords):
         machine, verdict = await self._test("", stored, secrets, prepares=False)
         return _described(evolve(stored, is_encrypted=encrypt), machine, verdict)
 
+    def new_key(self, *, encrypt: bool = False) -> str:
+        """Make a backup key for :meth:`set_up`, so that it can be stored before a mirror uses it."""
+        from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
+
+        return chosen_key("", encrypt, self._context.runtime.entropy).line()
+
     async def set_up(
         self,
         name: str,

@@ -1,7 +1,7 @@
 """The web console, and the gateway's metrics (doc/console.md).
 
 routes     the handler of each address; errors become messages
-cluster/   the pages about the cluster: Safety, Disks, Growth and Notifications
+cluster/   the pages about the cluster: Safety, Disks, Growth, Backup and Notifications
 files      folders, uploads, downloads, shared links
 search     finds files and folders by a part of their name
 details    one file: metadata, copies or shards, lock, versions

@@ -22,7 +22,7 @@ from dfs.client.health import Health, ProblemKind
 from dfs.codec.text import pasted
 from dfs.gateway.console import access, archive, details, files, past, search, settings, sign_on, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json, within
-from dfs.gateway.console.cluster import growth, health, notifications
+from dfs.gateway.console.cluster import backup, growth, health, notifications
 from dfs.gateway.console.https import way_to_https
 from dfs.gateway.console.manual import Manual
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
@@ -61,6 +61,11 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "GET growth": growth.overview,
     "POST add-disk": growth.add_disk,
     "POST add-machine": growth.add_machine,
+    "GET backup-buckets": backup.buckets,
+    "POST test-target": backup.test_target,
+    "POST backup-key": backup.new_key,
+    "POST add-backup": backup.add,
+    "POST leave-out": backup.leave_out,
     "GET notifications": notifications.targets,
     "POST add-notification": notifications.add,
     "POST remove-notification": notifications.remove,

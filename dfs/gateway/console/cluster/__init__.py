@@ -1,8 +1,9 @@
-"""The calls behind the console's pages about the cluster: Safety, Disks, Growth and Notifications.
+"""The calls behind the console's pages about the cluster: Safety, Disks, Growth, Backup and Notifications.
 
 health         the document of the Safety page, also while the cluster is away; what a loss would cost
 disks          the rows of the Disks page; pure
 growth         the graphs; the lines that add a disk or a machine
+backup         tests a target, and adds a mirror to it
 notifications  the targets that are notified of problems
 picture        the lines and the machines, ready to be drawn; pure
 events         what happened lately; pure

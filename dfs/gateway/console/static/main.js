@@ -2,6 +2,7 @@
 
 import { accessPage } from "./access.js";
 import { get, post, session } from "./api.js";
+import { backupPage } from "./backup.js";
 import { deletedPage } from "./deleted.js";
 import { disksPage } from "./disks.js";
 import { filesPage } from "./files.js";
@@ -26,12 +27,13 @@ const PAGES = new Map([
   ["deleted", ["Deleted", deletedPage]],
   ["disks", ["Disks", disksPage]],
   ["growth", ["Growth", growthPage]],
+  ["backup", ["Backup", backupPage]],
   ["access", ["Access", accessPage]],
   ["keys", ["Keys", keysPage, "keys"]],  // its link stands beside the user's name
   ["help", ["Help", helpPage, "help"]],  // its link is in the footer
   ["notifications", ["Notifications", notificationsPage]],
 ]);
-const FOR_ADMINS = ["access", "notifications"];
+const FOR_ADMINS = ["backup", "access", "notifications"];
 let leaving = new AbortController();
 
 /**

@@ -5,8 +5,9 @@ import { followHealth, health } from "./health.js";
 import { lines } from "./lines.js";
 import { settingsLink } from "./links.js";
 import { drawArcs, machines } from "./machines.js";
+import { mirrorState } from "./mirrors.js";
 import { sign } from "./signs.js";
-import { copyable, count, date, facts, h, named, prose, size, update } from "./ui.js";
+import { copyable, date, facts, h, named, prose, size, update } from "./ui.js";
 import { WhatIf } from "./whatif.js";
 
 const DAY = 86400e3;
@@ -42,7 +43,7 @@ function page({ verdict, picture, mirrors, no_backup, events = [], stale }, what
     ]),
     h("div.aside", {},
       no_backup && section("No backup", no_backup.buckets, noBackup(no_backup, mirrors)),
-      section("Mirrors", mirrors, h("ul.advice.mirrors", {}, mirrors.map(mirror))),
+      section("Mirrors", mirrors, h("ul.advice.mirrors", {}, mirrors.map((each) => h("li", {}, mirrorState(each))))),
       section("Lately", events, facts(events.map((event) => [clock(event.at), event.text])))));
 }
 
@@ -74,24 +75,7 @@ function noBackup({ buckets, more }, mirrors) {
     largest.slice(0, MAX_NAMED).map(({ folder, bytes }) => h("p", {}, title(folder), ` ${size(bytes)}`)),
     others.length > 0 && h("p.soft", {},
       `And ${over}${others.length} more, with ${over}${size(others.reduce((sum, each) => sum + each.bytes, 0))}.`),
-    canAddMirror && h("p.soft", {}, "One mirror backs up all buckets and users:"),
-    canAddMirror && copyable("dfs mirror add cloud --all --backup-key backup.key"));
-}
-
-function mirror({ name, folder, target, state, lag, problem, refused, held_deletes, keeps_past }) {
-  const current = problem ? "failing" : "up to date"; // the target may be gone, with all that was copied
-  const progress = { current, "first round": `in its first round for ${lag}` }[state] ?? `${lag} behind`;
-  const trouble = [
-    problem,
-    refused > 0 && `${count(refused, "file")} could not be copied or deleted.`,
-    held_deletes > 0 && `${count(held_deletes, "delete")} held back.`,
-  ];
-  return h("li", {},
-    h("p", {}, h("b", {}, named(name)), " ", h(state === "behind" ? "span.error" : "span", {}, `is ${progress}`)),
-    h("p.soft", {}, folder === "*" ? "Everything" : named(folder),
-      target ? [" to ", named(target)] : " has not been copied yet"),
-    keeps_past === false && h("p.soft", {}, "The target keeps no history."),
-    trouble.filter(Boolean).map((sentence) => h("p.error", {}, sentence)));
+    canAddMirror && h("p", {}, h("a", { href: "#/backup" }, "Set up a backup")));
 }
 
 function clock(ms) {

@@ -47,6 +47,27 @@ class ReplicationTests(ConsoleCase):
 
 
 class BackupTests(ConsoleCase):
+    def test_only_admins(self):
+        """No other user tests a target, gets a key, adds a backup or changes what it leaves out."""
+        self.cluster.run(self.fs.mirrors.add_all("all"))
+        anna = self.user_with(Right.ALL | Right.MANAGE, "")
+        given = {
+            "name": "all",
+            "address": "/mnt/usb",
+            "encrypt": False,
+            "key": "k",
+            "leave_out": ["box/"],
+            "include": [],
+        }
+        self.call("GET backup-buckets", 403, anna)
+        for route in ("test-target", "backup-key", "add-backup", "leave-out"):
+            self.call(f"POST {route}", 403, anna, **given)
+
+    def test_no_backup_without_a_saved_key(self):
+        """A key that the cluster made on the way would reach nobody."""
+        given = {"name": "usb", "address": "/mnt/usb", "encrypt": True, "leave_out": []}
+        self.assertIn(b"backup key", self.call("POST add-backup", 400, key="", **given))
+
     def test_buckets_without_a_backup(self):
         """Each user sees those that it may list, until an admin marks them."""
 

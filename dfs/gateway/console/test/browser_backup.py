@@ -1,0 +1,70 @@
+"""The Backup page, in Chromium."""
+
+import os
+from pathlib import Path
+
+from playwright.sync_api import expect
+
+from dfs.client.sync.test.services import AMAZON, StandIn
+from dfs.gateway.console.test.chromium import BrowserCase
+
+SECRET = "the-secret-of-the-target"
+
+
+class BackupTests(BrowserCase):
+    def begin(self):
+        """Submit the form, and save the key that is offered.  Returns its file."""
+        self.press("Begin the backup")
+        with self.page.expect_download() as download:
+            self.press("Download backup.key", "link")
+        path = os.path.abspath(self.mktemp())
+        download.value.save_as(path)
+        self.sees("dialog code", Path(path).read_text().strip())
+        self.look("backup-key")
+        self.page.get_by_label("I have saved the key").check()
+        self.press("Begin")
+        expect(self.page.locator("dialog")).to_have_count(0)
+        return path
+
+    def test_one_form(self):
+        """One form makes an encrypted backup at an S3 service, which the saved key opens.  No secret comes back."""
+        service = StandIn(AMAZON)
+        self.addCleanup(service.stop)
+        self.open_served("disk1")
+        self.sites.append("blob:")
+        for name in ("photos/a", "camera/b"):
+            self.upload(self.local("file", 1000), name)
+        answers = []
+        self.page.on("requestfinished", lambda request: "/api/" in request.url and answers.append(request.response()))
+        self.press("Set up a backup", "link")
+        self.sees("h1", "There is no backup yet.")
+        expect(self.page.get_by_label("Encrypt the files")).to_be_checked()
+
+        for label, text in ("URL of the service", service.url), ("Access key", "key"), ("Secret key", SECRET):
+            self.page.get_by_label(label).fill(text)
+        self.answer("Bucket at the service", "typo", "Test the target")
+        self.sees(".outcome .error", "NoSuchBucket")
+        self.answer("Bucket at the service", "backup", "Test the target")
+        self.sees(".outcome", "The target works")
+        self.page.get_by_text("Leave buckets out").click()
+        self.page.get_by_label("camera/").check()
+        self.look("backup-form")
+
+        key = self.begin()
+        self.sees(".mirrors", "cloud is up to date")
+        self.sees(".mirrors", "encrypted")
+        self.sees(".mirrors", "Left out: camera/")
+        expect(self.page.get_by_label("Secret key")).to_have_value("")
+        self.look("backup-running")
+        trial = self.document("mirror", "test", "cloud", "--backup-key", key)
+        self.assertEqual((trial["is_encrypted"], trial["read_files"], trial["passed"]), (True, 1, True))
+
+        self.press("Choose buckets")
+        self.page.locator("dialog").get_by_label("camera/").uncheck()
+        self.press("Save")
+        expect(self.page.locator(".mirrors")).not_to_contain_text("Left out")
+        self.press("Remove")
+        self.sees("dialog", "The files at its target stay.")
+        self.press("Remove")
+        self.sees("h1", "There is no backup yet.")
+        self.assertEqual([each.url for each in answers if SECRET in each.text()], [])
