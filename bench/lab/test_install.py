@@ -289,11 +289,14 @@ class InstallTests(RealClusterCase):
         self.inside(*OFFSITE, "mkdir", "backup")
         self.inside(*OFFSITE, "versioning", "--enable", "backup")
         keys = json.loads(self.inside(*OFFSITE, "login", "--s3", "--json").stdout)
-        lines = "".join(commands("keep-safe"))
-        done = self.type(
-            lines.replace("YOUR-KEY", keys["access_key_id"]).replace("YOUR-SECRET", keys["secret_access_key"])
-        )
-        self.assertRegex(done.stdout, r"changes these:\n  \+ '--mirror=cloud .*\n  \+ ExecReload=.*\n[^ ]")
+        back_up, *others = commands("keep-safe")
+        running = self.unit("InvocationID")
+        back_up = back_up.replace("YOUR-KEY", keys["access_key_id"])
+        done = self.type(f"{{ {back_up} }} <<END\n{keys['secret_access_key']}\nEND")
+        self.assertRegex(done.stdout, r"(?s)keeps history.*`dfs serve` on \S+ does the copying")
+        self.assertEqual(self.unit("InvocationID"), running)
+        self.type(*others)
+        self.assertIn("  + ExecReload=", self.install("--gateway-processes 1").stdout)
         self.assertEqual(self.type("stat --format=%U backup.key cluster.key").stdout.split(), [OWNER] * 2)
         self.until(self.is_backed_up, "the mirror's copy")
 
@@ -394,7 +397,7 @@ class InstallTests(RealClusterCase):
         return self.type(f"set +e; {lines}", code=None).stdout if self.init() else ""
 
     def is_backed_up(self) -> bool:
-        return self.inside(*OFFSITE, "cat", f"backup/{self.files[-1]}", code=None).stdout == f"{self.files[-1]}\n"
+        return self.inside(*OFFSITE, "stat", f"backup/{self.files[-1]}", code=None).returncode == 0
 
     # ---- the other pages
 

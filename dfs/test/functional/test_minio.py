@@ -51,10 +51,10 @@ class GuideCase(ServeCase):
         self.machines[self.disks(f"disk{host}")[0]] = self.serve(host, self.disks(f"disk{host}"))
         return boto_client(f"http://{self.address(host)}:9000", self.admin_keys())
 
-    def blocks(self, page):
+    def blocks(self, page, language="sh"):
         text = (DOC / page).read_text("utf-8").replace("YOUR-KEY", KEYS[0]).replace("YOUR-SECRET", KEYS[1])
         text = re.sub(r"https?://(\w+\.example|localhost)(:\d+)?", self.url, text)
-        return re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+        return re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
 
     def type(self, block):
         """What it printed on stdout and on stderr."""
@@ -112,7 +112,7 @@ class MinioTests(GuideCase):
         own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
         self.environment |= own  # the profile counts before them
         ours.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "site", "Value": "first"}]})
-        profile = self.blocks("backups.md")[0]
+        (profile,) = self.blocks("backups.md", "bash")
         first, check, restore, take_over, *second_site = self.blocks("backups.md")[7:14]
         self.assertIn("): current", self.type(profile + first)[0])
         self.assertEqual(self.type(check), ("4 same\n", ""))

@@ -5,6 +5,7 @@ import signal
 from pathlib import Path
 
 from dfs.test.functional.served import ServeCase
+from dfs.test.functional.test_fire_drill import StandInCase
 
 SECRET = b"the-secret-of-the-target"
 
@@ -40,7 +41,8 @@ class ServedMirrorTests(ServeCase):
 
     def test_stored_target(self):
         """One command tests a target and begins the backup, with no flag of `dfs serve`.  A target that fails adds
-        nothing.  The secret is in no output and on no disk, and the keys can be changed."""
+        nothing.  The secret is in no output and on no disk, and outlasts a change of the cluster's key.  The target's
+        keys can be changed, and a restore needs only the mirror's name."""
         far = self.serve(2, self.disks("far"))
         there = "--dir", self.dir
         self.dfs("mkdir", "backup")
@@ -77,7 +79,11 @@ class ServedMirrorTests(ServeCase):
         self.dfs("put", "-", "photos/2", data=b"text")
         arrives("photos/2")
         self.assertNotIn(b"camera/1", self.run_dfs("ls", "--recursive", "backup/", *there).stdout)
+        self.dfs("key", "rotate")
+        self.dfs("key", "retire")
         self.assertIn("2 same", self.dfs("mirror", "check", "cloud"))
+        self.dfs("mirror", "restore", "cloud/photos/2", "dfs:found")
+        self.assertEqual(self.dfs("cat", "found/2"), "text")
 
         said += self.dfs("audit", "--json") + self.dfs("status", "--json") + served.errors
         self.assertIn("first-key", said)
@@ -88,3 +94,32 @@ class ServedMirrorTests(ServeCase):
         self.assertNotIn("Traceback", served.errors + far.errors)
         on_disk = (each.read_bytes() for each in Path(self.dir).rglob("*") if each.is_file())
         self.assertFalse(any(SECRET in content for content in on_disk))
+
+
+class ManualTests(StandInCase):
+    def test_without_a_profile(self):
+        """The manual's lines back a cluster up and bring it back, although the environment names other keys, a
+        service and a profile that do not exist."""
+        add, check, restore, take_over = self.blocks("backups.md")[:4]
+        self.environment |= {"AWS_PROFILE": "missing", "AWS_ENDPOINT_URL": "not a URL"}
+
+        def type_with_secret(block):
+            return self.type(f"{{ {block} }} <<< {SECRET.decode()}")[0]
+
+        def wait_until_current():
+            self.until(lambda: "): current" in self.dfs("mirror", "list"), "a current mirror")
+
+        self.start_cluster()
+        self.dfs("put", "-", "photos/1", data=b"text")
+        type_with_secret(add)
+        wait_until_current()
+        self.assertIn("1 same", self.type(check)[0])
+
+        self.lose_cluster()
+        self.start_cluster()
+        type_with_secret(restore)
+        self.assertEqual(self.dfs("cat", "photos/1"), "text")
+        refused = self.assertRaises(self.failureException, type_with_secret, add)
+        self.assertIn("holds the copy of the mirror cloud of another cluster", str(refused))
+        type_with_secret(take_over)
+        wait_until_current()
