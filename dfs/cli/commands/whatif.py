@@ -144,7 +144,7 @@ def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> 
     paths = {str(path) for path in (folder, *folder.parents) if path.name}
 
     def is_on(machine: str) -> bool:
-        is_called = machine in (server.host, *layout.machine_names(server.host))
+        is_called = machine in (server.host, layout.machine_name(server.host), *layout.machine_names(server.host))
         return is_called or (machine == machine_of(disk) and disk in {each.name for each in layout.disks_of(machine)})
 
     def is_meant(word: str) -> bool:

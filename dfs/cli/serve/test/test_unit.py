@@ -106,6 +106,14 @@ class FirstInstallTests(SynchronousTestCase):
         for words in (["/mnt/ssd"], ["--metadata", "", "/mnt/a"]):
             self.assertRaises(UsageError, parse, ["serve", *words])
 
+    def test_witness(self):
+        """The unit of a witness has its folder and waits for it.  A witness takes no disks."""
+        text = first_unit("--join", "secret", "--witness", "/srv/dfs")
+        self.assertIn("--existing --witness=/srv/dfs\n", text)
+        self.assertIn("srv-dfs.mount", text)
+        for words in (["/mnt/a"], ["--metadata", "/mnt/b"], ["--read-only"]):
+            self.assertRaises(UsageError, parse, ["serve", "--witness", "/srv/dfs", *words])
+
     def test_systemd_takes_it(self):
         """systemd finds no fault in the unit."""
         if shutil.which("systemd-analyze") is None:

@@ -173,6 +173,20 @@ class WitnessTests(UnequalCase):
         self.assertEqual(self.voters(), ["nasa", "nasb", "nasc"])
 
     @slow
+    def test_new_address(self):
+        """It gets its vote back at another address."""
+        former = self.with_witness(2, 1)
+        former.cut_power()
+        moved = self.owner._new_machine("elsewhere")
+        moved.name, moved.is_witness = former.name, True
+        moved.metadata = moved.attach(former.detach(former.metadata))
+        self.owner.machines[-1] = moved
+        moved.start()
+        self.wait(8 * DEAD_AFTER)
+        self.assertEqual(self.voters(), ["nasa", "nasb", "nasc"])
+        self.assertEqual([each.host for each in self.health().layout.witnesses], [moved.host.ip])
+
+    @slow
     def test_waits_for_a_second_machine(self):
         """Beside one machine it gets no vote, which status tells; nor while an older release would take it away."""
         self.machine(1)
