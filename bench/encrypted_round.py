@@ -60,13 +60,13 @@ def measure(side: Dfs, size_mib: int, digest: str, kind: str) -> None:
     target = ["--to", TARGET, "--endpoint-url", service.url, "--access-key", "key"]
     try:
         cluster.dfs(
-            "mirror", "add", kind, "--all", *key, *target, *["--encrypt"] * (kind == "encrypted"), data=b"secret"
+            "mirror", "add", "m", "--all", *key, *target, *["--encrypt"] * (kind == "encrypted"), data=b"secret"
         )
         side.until(lambda: "began" in times)
-        usage = watch(side.running[0].pid_of(f"mirror {kind}"), lambda: "ended" in times)
+        usage = watch(side.running[0].pid_of("mirrors"), lambda: "ended" in times)
         row("round", times["ended"] - times["began"], *usage)
         side.until(lambda: side.command("mirror", "list")["state"] == "current")
-        side.command("mirror", "remove", kind)
+        side.command("mirror", "remove", "m")
 
         cluster.environment |= aws_environment(cluster.folder, service.url, ("key", "secret"))
         began = time.monotonic()
