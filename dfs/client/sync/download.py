@@ -62,12 +62,15 @@ class Download:
 
     ``ask_for_part`` and ``read`` may be called again after an error, and lose nothing by it.
 
+    :param is_hashed: False if the caller verifies the bytes, and needs neither ``fast_hash`` nor a new ``etag``.
     :ivar identity: differs whenever the bytes may.  It is "" if the object has no ETag.
     :ivar fast_hash: of the bytes so far.
     :ivar etag: at the end, the ETag for a copy.
     """
 
-    def __init__(self, bucket: Bucket, path: str, use_etag: bool, listed: Entry) -> None:
+    def __init__(self, bucket: Bucket, path: str, use_etag: bool, listed: Entry, is_hashed: bool = True) -> None:
+        assert is_hashed or not use_etag
+        self._is_hashed = is_hashed
         self._service = bucket.service
         self._client = bucket.service.client
         self._object = bucket.at(path, listed.version)
@@ -187,14 +190,17 @@ class Download:
             self._finish()
 
     def seek(self, offset: int) -> None:
-        """Have the next read begin at this offset.  Only for a download whose bytes are verified by the caller."""
-        assert not self.is_verified
+        """Have the next read begin at this offset.  Only for a download that is not hashed."""
+        assert not self._is_hashed
         if offset != self.done - sum(map(len, self._unread)):
             self._break()
             self._unread = []
             self.done = offset
 
     def _digest_next(self, content: bytes) -> None:
+        if not self._is_hashed:
+            self.done += len(content)
+            return
         self.fast_hash.update(content)
         rest = memoryview(content)
         while rest:
@@ -250,7 +256,7 @@ class Download:
             expected = f"its ETag is {self.etag}" if self._trusts_etag else f"it was stored with {self._recorded_md5}"
             hint = "it is damaged at the source or on the way; if this service's ETags are not MD5s, add --ignore-etags"
             raise ChunkUnreadable(f"its bytes have the MD5 {found}, but {expected}", hint)
-        if "-" not in self.etag:
+        if "-" not in self.etag and self._is_hashed:
             self.etag = found
 
     def close(self) -> None:

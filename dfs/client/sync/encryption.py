@@ -29,6 +29,7 @@ import hmac
 import struct
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping
+from io import BytesIO
 
 from attrs import frozen
 
@@ -119,13 +120,13 @@ class Encrypted:
     def make(self, offset: int, length: int, plain: bytes) -> bytes:
         """Make a range of the object from the bytes that :meth:`source_of` names."""
         chunks = self._chunks(offset, length)
-        pieces = self.payload.encrypt(chunks.start, plain) if chunks else []
-        if pieces:
-            start = len(self.head) + chunks.start * age.SEALED_CHUNK
-            last = len(self.head) + chunks[-1] * age.SEALED_CHUNK
-            pieces[-1] = pieces[-1][: offset + length - last]
-            pieces[0] = pieces[0][max(0, offset - start) :]
-        return b"".join([self.head[offset : offset + length], *pieces])
+        made = BytesIO()  # a list of pieces would double the memory
+        made.write(self.head[offset : offset + length])
+        start = len(self.head) + chunks.start * age.SEALED_CHUNK
+        for piece in self.payload.encrypt(chunks.start, plain) if chunks else ():
+            made.write(piece[max(0, offset - start) : offset + length - start])
+            start += len(piece)
+        return made.getvalue()
 
 
 @frozen

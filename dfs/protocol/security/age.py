@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import hmac
 from base64 import b64decode, b64encode
+from collections.abc import Iterator
 from functools import reduce
 from operator import xor
 from typing import Any
@@ -160,13 +161,13 @@ class Payload:
         is_last = index == chunk_count(self.size) - 1
         return index.to_bytes(11) + bytes([is_last])
 
-    def encrypt(self, first: int, plain: bytes) -> list[bytes]:
+    def encrypt(self, first: int, plain: bytes) -> Iterator[bytes]:
         """Encrypt whole chunks, of which the first has this index."""
         end = first * CHUNK + len(plain)
         assert end == self.size or (end < self.size and not end % CHUNK), "a part of a chunk would use its nonce up"
         view = memoryview(plain)
         starts = enumerate(range(0, len(plain) or 1, CHUNK), first)
-        return [encrypt(self.key, view[start : start + CHUNK], self._nonce(index)) for index, start in starts]
+        return (encrypt(self.key, view[start : start + CHUNK], self._nonce(index)) for index, start in starts)
 
     def decrypt(self, first: int, sealed: bytes) -> list[bytes]:
         """Decrypt whole chunks, of which the first has this index.  Raises Inauthentic."""

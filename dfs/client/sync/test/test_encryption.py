@@ -150,8 +150,8 @@ class ObjectTests(SynchronousTestCase):
         head = body[:USUAL_HEAD]
         one, two, last = (body[start : start + SEALED_CHUNK] for start in range(USUAL_HEAD, len(body), SEALED_CHUNK))
         keys = KEY.mirror_key.file_keys("file", head[-16:], PLACE)
-        not_final = keys.payload(4 * CHUNK).encrypt(2, content[-CHUNK:])[0]
-        early_final = keys.payload(2 * CHUNK).encrypt(1, content[CHUNK:-CHUNK])[0]
+        not_final = next(keys.payload(4 * CHUNK).encrypt(2, content[-CHUNK:]))
+        early_final = next(keys.payload(2 * CHUNK).encrypt(1, content[CHUNK:-CHUNK]))
         forger = evolve(keys, file_key=bytes(16), ephemeral=bytes(range(32)))
         faults = [
             head + two + one + last,
@@ -159,7 +159,7 @@ class ObjectTests(SynchronousTestCase):
             head + one + two,
             head + one + two + not_final,
             head + one + early_final + last,
-            head + one + two + not_final + keys.payload(0).encrypt(0, b"")[0],
+            head + one + two + not_final + next(keys.payload(0).encrypt(0, b"")),
             body + b"\n",
             head,
             body.replace(b"/v1\n", b"/v2\n", 1),
