@@ -1,7 +1,8 @@
 """Finds the key with which a mirror's copy is written or read, if the copy is encrypted.
 
 A command that names a mirror goes by the cluster's record, never by the target.  A restore has only the target, which
-anybody may have changed.  So it goes by the backup key, where that is one for encrypted backups.
+anybody may have changed.  So it goes by the backup key, where that is one for encrypted backups, or by the mirror
+whose name stands for the target.
 """
 
 from __future__ import annotations
@@ -45,21 +46,27 @@ async def load_with(
 
     :param client: without a ``key``, this cluster is asked whether one of its mirrors has the copy's key.
     """
+    known = location.setup.key  # the copy was named by its mirror, which is encrypted
+    if isinstance(location, BucketLocation):
+        location = evolve(location, encryption=None)  # only the state tells where the copy begins
     try:
         found = await load(location)
     except StateEncrypted as encrypted:
         if not isinstance(location, BucketLocation):
             hint = "name it as s3://BUCKET, through the gateway of that cluster"
             raise UsageError(f"{location.title} is encrypted, and such a copy is read only through S3", hint) from None
-        mirror_key = key.mirror_key if key else client and await _key_in_cluster(client, encrypted.key_id)
-        if not mirror_key:
+        mirror_key = key.mirror_key if key else known
+        if mirror_key is None and client is not None:
+            mirror_key = await _key_in_cluster(client, encrypted.key_id)
+        if mirror_key is None:
             raise
         if mirror_key.id != encrypted.key_id:
             raise wrong_key(location.title) from None
         location = location.encrypted(mirror_key, encrypted.is_top)
         return location, await load(location)
 
-    if found is not None and key is not None and key.is_for_encryption:
+    must_be_encrypted = known is not None or (key is not None and key.is_for_encryption)
+    if found is not None and must_be_encrypted:
         raise not_encrypted(location.title)
     return location, found
 

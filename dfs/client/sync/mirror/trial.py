@@ -10,8 +10,6 @@ from __future__ import annotations
 from collections import Counter
 from random import Random
 
-from attrs import evolve
-
 from dfs.client.errors import ChunkUnreadable, DFSError, FileNotFound, Unavailable
 from dfs.client.health.mirror_targets import address_of
 from dfs.client.health.words import count, shell_word
@@ -46,8 +44,6 @@ async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialRe
     """
     if is_name(copy):
         setup, copy = await _stored_target(setup, copy)
-    if key is not None:  # it must be proved, so the cluster's own key does not help
-        setup = evolve(setup, key=None)
 
     async with open_location(setup, copy) as opened:
         top, state = await load_with(opened, key, None, lambda location: location.load())

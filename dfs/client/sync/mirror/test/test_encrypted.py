@@ -7,7 +7,7 @@ from random import Random
 from attrs import evolve
 
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.mirror import targets
+from dfs.cli.mirror import clusters
 from dfs.client.admin.mirror_targets import OLDER_KEY
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.mirrors import Target
@@ -120,7 +120,7 @@ class RestoreTests(EncryptedCase):
         self.put("secret", folder="c/")
         self.run_once()
         wrong = key_file(self, BackupKey(bytes(32), True).line())
-        for words in (f"restore {TARGET}/a dfs:b", f"restore {TARGET} --all", f"times {TARGET}"):
+        for words in (f"restore {TARGET}/a dfs:b", f"restore {TARGET} --all", f"times {TARGET}", "times m/a", "test m"):
             self.assertIn("another backup key", self.refusal(f"{words} --backup-key {wrong}"))
         self.assertIn("holds an encrypted backup", self.refusal(f"times {TARGET}"))
 
@@ -132,6 +132,7 @@ class RestoreTests(EncryptedCase):
         self.plant(STATE, Stored("", State("", "*", "m", 1, 1, 1).encode()))
         for words in (f"restore {TARGET} --all --backup-key {self.key}", f"run m {TARGET} --once --take-over"):
             self.assertIn("is not encrypted", self.refusal(words))
+        self.assertIn("is not encrypted", self.refusal("restore m/a dfs:b"))
         self.assertEqual(self.tree("b/"), {})
 
     @slow
@@ -151,6 +152,16 @@ class RestoreTests(EncryptedCase):
         lose_files(self, "a/old", "a/wordier")
         self.assertEqual(self.mirror(f"restore {TARGET}/a --lost")["files"], 2)
         self.assertEqual(self.tree("a/")["old"], b"newer")
+
+    @slow
+    def test_by_name(self):
+        """The mirror's name stands for its target, with the backup key and without."""
+        self.run_once()
+        for path, key in ("kept", ""), ("old", f"--backup-key {self.key}"):
+            self.mirror(f"restore m/a/{path} dfs:b {key}")
+            self.assertEqual(self.mirror(f"restore m --all {key}")["skipped"], 3)
+            self.assertEqual(self.mirror(f"test m {key}")["read_files"], 3)
+        self.assertEqual(self.tree("b/").keys(), {"kept", "old"})
 
     @slow
     def test_moved_backup(self):
@@ -176,9 +187,19 @@ class RunnerTests(EncryptedCase):
         self.assertEqual(self.service.objects(), {})
 
     @slow
+    def test_copy_in_a_cluster(self):
+        """An encrypted copy that lies in a cluster is not promoted, not read as a folder, and not copied again."""
+        self.run_once()
+        self.put(STATE, folder="b/", content=self.stored(STATE).body)
+        self.assertIn("holds an encrypted backup", self.refusal("promote dfs:b"))
+        self.assertIn("only through S3", self.refusal(f"restore dfs:b --all --backup-key {self.key}"))
+        self.run_once(1)
+        self.assertIn("backup of another cluster", self.errors.getvalue())
+
+    @slow
     def test_command(self):
         """--encrypt needs a target, takes a key of 0.6.0 with a warning, and gives no plain mirror its new key."""
-        self.patch(targets, "read_secret_key", lambda: "secret")
+        self.patch(clusters, "read_secret_key", lambda: "secret")
         older = key_file(self, BackupKey(bytes(32)).line())
         add = f"add other --all --backup-key {older} --encrypt"
         self.assertIn("only with --all and --to", self.refusal(add))
