@@ -26,7 +26,7 @@ VALUES: tuple[type, ...] = (FileInfo, Properties, Source)
 VALUES += (results.UploadResult, results.DownloadResult, Progress, many.Pair, many.Ended, FileEvent)
 VALUES += (results.SyncResult, results.Mismatch, mirrors.MirrorStatus, results.RoundResult, results.CheckResult)
 VALUES += (results.RestoreResult, results.LostResult, results.CopyTime, results.PruneResult)
-VALUES += (results.TrialResult,)
+VALUES += (mirrors.Target, results.TargetTest, results.MirrorSetUp, results.TrialResult)
 VALUES += (m.Moment, history.Difference, history.UndoResult, m.Snapshot, m.Schedule, m.Version, Lock, m.Locking)
 
 COMMON = (
@@ -57,9 +57,13 @@ PLUMBING = {
     "fs.acting_as",
     "fs.membership.join",
     "fs.mirrors.buckets",
+    "fs.mirrors.claim",
     "fs.mirrors.find",
     "fs.mirrors.finish_round",
     "fs.mirrors.move",
+    "fs.mirrors.note",
+    "fs.mirrors.open_target",
+    "fs.mirrors.report_test",
     "fs.mirrors.restore_account",
     "fs.mirrors.restore_provider",
     "fs.mirrors.sealed_users",

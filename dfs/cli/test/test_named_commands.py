@@ -54,6 +54,7 @@ READERS = {
     "metaserver/apply/cluster/users": ("user",),
     "metaserver/apply/files/uploads": ("upload",),
     "metaserver/apply/files/": ("upload", "copy", "rename", "compose"),
+    "metaserver/requests/mirror_targets": ("mirror",),
     "metaserver/requests/nodes": ("node",),
     "gateway/console/sign_on": ("login",),
     "protocol/messages/space": ("trash|history",),

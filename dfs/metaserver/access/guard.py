@@ -170,12 +170,13 @@ class Guard:
 
         # Write the lines of the audit log that no log entry writes.
         hands_out_users = isinstance(request, m.GetSealedUsers) and isinstance(answer, m.SealedUsers) and answer.piece
+        hands_out_secrets = hands_out_users or isinstance(answer, m.OpenedTarget)
         if type(request) in BY_NAME:
             if isinstance(answer, m.UploadsGranted):
                 self.auditor.note_grants(asked, answer)
             for line in describe_refused_items(request, answer):
                 self._audit.note(asked.sender() | await self._with_name(line))
-        elif row.changes or hands_out_users or (self._services.config.audit_reads and list(row.needs(request))):
+        elif row.changes or hands_out_secrets or (self._services.config.audit_reads and list(row.needs(request))):
             if not asked.is_proposed:  # or its log entry has written the lines
                 self._audit.note(asked.sender() | describe_answer(row, request, answer))
         return answer

@@ -87,6 +87,7 @@ class ServedMirrorTests(ServeCase):
 
         said += self.dfs("audit", "--json") + self.dfs("status", "--json") + served.errors
         self.assertIn("first-key", said)
+        self.assertIn("GetMirrorTarget", said)
         self.assertNotIn(SECRET.decode(), said)
         self.dfs("mirror", "remove", "cloud")
         self.until(lambda: not has_runner(), "the end of the mirror's process")

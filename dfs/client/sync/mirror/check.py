@@ -60,7 +60,7 @@ class Check:
         try:
             await self._changed.read_on()
         except HistoryGone:
-            hint = "let `dfs mirror run` catch up, then check again"
+            hint = "let it catch up, then check again"
             raise CommandFailed("the mirror is too far behind to be checked", hint) from None
 
     def _classify(self, change: Change) -> str:
@@ -86,7 +86,7 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
     async with setup.folder_cluster() as client:
         mirror = (await client.mirrors.find(name)).mirror
         if not mirror.position and not mirror.is_whole:
-            raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
+            raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "see `dfs mirror list`")
         if repair and mirror.doubted == RESTORED:
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
         async with open_location(await with_key_of(setup, client, name), target) as location:

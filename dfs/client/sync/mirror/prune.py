@@ -77,7 +77,7 @@ async def _own_state(setup: Setup, client: BaseClient, mirror: Mirror, top: Loca
         raise FileNotFound(f"no mirror has written to {top.title}", "check the target")
     check_owner(state, cluster, mirror, top)
     if not mirror.position or state.added != mirror.added:
-        raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
+        raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "see `dfs mirror list`")
     await check_descent(client, mirror.name, state)
     return state
 
@@ -153,7 +153,11 @@ async def _delete_copy(source: BaseClient, folder: str, location: Location, ask:
 
     await ask(f"this deletes all {count(files, 'file')} in {location.title}, the copy of a bucket that is left out")
     route = (await location.fenced(state)).route_from(source, folder)
-    await for_each(setup.runtime.reactor, copies(), route.remove, setup.transfer.at_once)
+
+    async def delete(change: Change) -> None:
+        await route.remove(change)
+
+    await for_each(setup.runtime.reactor, copies(), delete, setup.transfer.at_once)
     return PruneResult(files, 0)
 
 
@@ -162,7 +166,7 @@ async def _discard_pending(source: BaseClient, mirror: Mirror, found: Leftovers)
 
     A mirror of all buckets has no position in a bucket that the source lacks, and nothing is pending there.
     """
-    unknown = DFSError("the mirror has not caught up here", "let `dfs mirror run` finish a round first")
+    unknown = DFSError("the mirror has not caught up here", "let it finish a round first")
     if not found.entries or not mirror.position:
         return unknown if found.entries and (mirror.round or found.shared) else None
     after = mirror.position
