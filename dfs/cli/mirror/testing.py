@@ -8,27 +8,29 @@ from collections.abc import Iterator
 from attrs import asdict
 
 from dfs.cli.command import Command, Parser
-from dfs.cli.mirror.clusters import check_sides, parse_place, setup_of
+from dfs.cli.mirror.clusters import check_sides, key_flags, parse_place, read_service_keys, setup_of
 from dfs.cli.mirror.key_file import read_key
 from dfs.cli.output import Bar, count, print_json, printable, show_time
 from dfs.cli.sync import Printer, service_flags
 from dfs.client.results import TrialResult
-from dfs.client.sync.mirror.trial import is_name, try_restore
+from dfs.client.sync.mirror.options import names_mirror
+from dfs.client.sync.mirror.trial import try_restore
 from dfs.protocol.messages import ALL_BUCKETS
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
 
 EXAMPLES = """examples:
-  dfs mirror test cloud --backup-key backup.key                            a mirror of this cluster
-  dfs mirror test s3://backup --backup-key backup.key --profile offsite    without any cluster
-  dfs mirror test /mnt/usb --backup-key backup.key"""
+  dfs mirror test cloud --backup-key backup.key       a mirror of this cluster
+  dfs mirror test /mnt/usb --backup-key backup.key    by its address, a target needs no cluster
+  dfs mirror test s3://backup --backup-key backup.key --access-key KEY --endpoint-url https://s3.example.com"""
 
 
 async def test(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     key = read_key(options.backup_key) if options.backup_key else None
     setup = setup_of(options, settings, runtime, Printer(options.json, bar))
-    result = await try_restore(setup, options.target, key)
+    setup, address = await setup.for_copy(options.target)
+    result = await try_restore(setup, address, key)
     bar.end()
     if options.json:
         print_json(asdict(result) | {"passed": result.has_passed})
@@ -46,7 +48,7 @@ def _lines(result: TrialResult, has_key: bool) -> Iterator[str]:
     yield f"It lacks at least {count(result.missing, 'file')}." if result.missing else "No recorded file is missing."
 
     if has_key:
-        opened = ["the files"] * result.is_encrypted + [f"the saved users ({result.users})"] * is_whole
+        opened = ["the files"] * result.is_encrypted + [count(result.users or 0, "user")] * is_whole
         yield f"The backup key opens {' and '.join(opened)}."
     elif is_whole:
         yield "The backup key was not tried. A restore needs it, so add --backup-key FILE."
@@ -64,7 +66,7 @@ def _lines(result: TrialResult, has_key: bool) -> Iterator[str]:
 
 
 def _mirror_or_target(text: str) -> str:
-    return text if text and is_name(text) else parse_place(text)
+    return text if names_mirror(text) else parse_place(text)
 
 
 def _flags(parser: Parser) -> None:
@@ -75,11 +77,12 @@ def _flags(parser: Parser) -> None:
     add("--from", dest="source_login", metavar="FILE", help="a file with a login for the cluster that has the copy")
     parser.set_defaults(replication=None, checksum=False, target_login=None, parallel=None)
     service_flags(parser)
+    key_flags(parser)
 
 
 def _check(options: argparse.Namespace) -> None:
-    if not is_name(options.target):
-        check_sides(options, "--from FILE", may_be_one=True)
+    read_service_keys(options)
+    check_sides(options, "--from FILE", may_be_one=True)
 
 
 TEST = Command(test, _flags, _check, progress="test", needs_cluster=False)

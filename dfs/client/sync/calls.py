@@ -56,7 +56,7 @@ from dfs.client.sync.mirror.recover import restore
 from dfs.client.sync.mirror.restore_all import Ready, restore_all
 from dfs.client.sync.mirror.restore_lost import restore_lost
 from dfs.client.sync.mirror.times import copy_times
-from dfs.client.sync.mirror.trial import is_name, try_restore
+from dfs.client.sync.mirror.trial import try_restore
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions, TransferOptions
 from dfs.client.walk import Skipped
@@ -369,13 +369,8 @@ async def try_mirror(
     context: Context, copy: str, key: str, login: Login | str | None, transfer: TransferOptions, recorder: Recorder
 ) -> TrialResult:
     with _as_dfs_errors():
-        if is_name(copy):
-            if login:
-                raise UsageError("a stored target takes no login", "name the target, or leave the login out")
-            setup = Setup(context.runtime, _connect(context, None), _connect(context, None), recorder, transfer)
-        else:
-            setup = _reading_setup(context, copy, login, transfer, recorder)
-        return await try_restore(setup, copy, BackupKey.parse(key) if key else None)
+        setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
+        return await try_restore(setup, copy, _parsed(key))
 
 
 async def mirror_times(

@@ -104,6 +104,7 @@ async def _test_folder(copy: _Copy, paths: list[str]) -> tuple[int, list[str]]:
 
     changed = ChangedNames(copy.source, copy.mirror)
     if suspects:
+        await copy.location.load()  # raises if the target has gone meanwhile, as a USB disk may
         await changed.read_on()
     wrong = [name for name in suspects if name not in changed]
     return same + len(wrong), wrong

@@ -11,8 +11,7 @@ from collections import Counter
 from random import Random
 
 from dfs.client.errors import ChunkUnreadable, DFSError, FileNotFound, Unavailable
-from dfs.client.health.mirror_targets import address_of
-from dfs.client.health.words import count, shell_word
+from dfs.client.health.words import count
 from dfs.client.results import TrialResult
 from dfs.client.sync.compare import Entry
 from dfs.client.sync.mirror import census, exact_settings
@@ -31,40 +30,15 @@ from dfs.runtime.errors import CommandFailed, UsageError
 NO_ROUND = "the mirror has not finished its first round, so files are missing"
 
 
-def is_name(text: str) -> bool:
-    """Whether this is the name of a mirror, and not the address of a target."""
-    return "/" not in text and ":" not in text
-
-
 async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialResult:
     """Try a restore.  What is wrong with one bucket or file is told to the observer.  Raises DFSError, CommandFailed,
     UsageError.
-
-    :param copy: the address of a target, which needs no cluster; or the name of a mirror that has a stored target.
     """
-    if is_name(copy):
-        setup, copy = await _stored_target(setup, copy)
-
     async with open_location(setup, copy) as opened:
         top, state = await load_with(opened, key, None, lambda location: location.load())
         if state is None:
             raise FileNotFound(f"no mirror has written to {top.title}", "give the target of the mirror")
         return await _Trial(setup).run(top, state, key)
-
-
-async def _stored_target(setup: Setup, name: str) -> tuple[Setup, str]:
-    """The setup and the address of a mirror's stored target.  Raises UsageError if it has none.  The address that a
-    runner has reported is only suggested, because the caller's S3 keys would be sent there.
-    """
-    if setup.transfer.profile or setup.transfer.endpoint_url or setup.copy_login_file:
-        raise UsageError("a stored target has its own address and keys", "name the target, or leave those flags out")
-    async with setup.folder_cluster() as client:
-        await client.mirrors.find(name)
-        (status,) = (each for each in await client.mirrors.list() if each.name == name)
-    if not status.is_stored:
-        words = " ".join(map(shell_word, (address_of(status.target) or "TARGET", *status.target_flags)))
-        raise UsageError(f"the mirror {name} has no stored target", f"name its target: `dfs mirror test {words}`")
-    return await setup.for_target(name, "")
 
 
 class _Trial:

@@ -10,7 +10,7 @@ const KEY_FILE = "backup.key";
 export async function backupPage(root, signal) {
   const { buckets } = await get("backup-buckets");
   const verdict = h("div.verdict"), list = h("section.stack"), adding = h("section.stack");
-  const drawForm = () => fill(adding, h("h2", {}, "Add a backup"), addForm(buckets, drawForm));
+  const drawForm = (newName) => fill(adding, h("h2", {}, "Add a backup"), addForm(buckets, newName, drawForm));
   function draw() {
     if (!health || signal.aborted) return;
     const { mirrors } = health;
@@ -18,7 +18,8 @@ export async function backupPage(root, signal) {
     update(verdict, h("h1", {}, mirrors.length ? "Backup" : "There is no backup yet."),
       h("p", {}, "A backup keeps a copy of all buckets and users in another place, and dfs tests it each week."));
     list.hidden = !mirrors.length;
-    update(list, h("h2", {}, "Mirrors"), h("ul.advice.mirrors", {}, mirrors.map((each) => row(each, buckets))));
+    update(list, h("h2", {}, health.stale ? "Mirrors, as they were when the cluster last answered" : "Mirrors"),
+      h("ul.advice.mirrors", {}, mirrors.map((each) => row(each, buckets))));
   }
   fill(root, h("div.growth", {}, verdict, h("div.pair", {}, list, adding)));
   followHealth(draw, signal);
@@ -56,12 +57,14 @@ function chooseBuckets({ name, left_out }, buckets) {
   });
 }
 
-function freeName(stem, number = 1) {
+/** A name that no mirror has. The health may not know yet of the one that was just added as `newName`. */
+function freeName(stem, newName, number = 1) {
   const name = number > 1 ? `${stem}${number}` : stem;
-  return health.mirrors.some((each) => each.name === name) ? freeName(stem, number + 1) : name;
+  const isTaken = name === newName || health.mirrors.some((each) => each.name === name);
+  return isTaken ? freeName(stem, newName, number + 1) : name;
 }
 
-function addForm(buckets, added) {
+function addForm(buckets, newName, added) {
   const machines = (health.picture?.machines ?? []).map(({ name }) => [name, name]);
   const service = h("fieldset", {},
     field("Bucket at the service", { name: "bucket", required: true, placeholder: "backup" }),
@@ -81,7 +84,7 @@ function addForm(buckets, added) {
     service.hidden = service.disabled = isFolder;
     folder.hidden = folder.disabled = !isFolder;
     encrypt.control.checked = !isFolder;
-    name.control.defaultValue = freeName(isFolder ? "usb" : "cloud");
+    name.control.defaultValue = freeName(isFolder ? "usb" : "cloud", newName);
     fill(outcome);
   }
   const kind = (label, isFolder) =>
@@ -103,9 +106,13 @@ function addForm(buckets, added) {
       return false;
     }
   }
+  const keys = new Map();  // a second try gets the same key, because its file may be saved already
   async function begin() {
     const backup = wanted();
-    if (await test(backup)) await offerKey(backup, added);
+    if (!(await test(backup))) return;
+    const { encrypt } = backup;
+    if (!keys.has(encrypt)) keys.set(encrypt, (await post("backup-key", { encrypt })).key);
+    offerKey(backup, keys.get(encrypt), added);
   }
 
   choose(false);
@@ -119,8 +126,7 @@ function addForm(buckets, added) {
 }
 
 /** Show a new backup key, and add the mirror once the admin has saved it. */
-async function offerKey(backup, added) {
-  const { key } = await post("backup-key", { encrypt: backup.encrypt });
+function offerKey(backup, key, added) {
   const file = URL.createObjectURL(new Blob([`${key}\n`], { type: "application/octet-stream" }));
   const without = backup.encrypt ? "nothing can be restored" : "a restore brings the files, but no users and no keys";
   const box = dialog("Save the backup key", [
@@ -132,7 +138,7 @@ async function offerKey(backup, added) {
   ], "Begin", async () => {
     const { messages } = await post("add-backup", { ...backup, key });
     toast(prose(messages.at(-1)));
-    added();
+    added(backup.name.trim());
   });
   box.addEventListener("close", () => URL.revokeObjectURL(file));
 }

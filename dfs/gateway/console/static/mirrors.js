@@ -1,5 +1,6 @@
 // The state of one mirror, as the Safety page and the Backup page show it.
 
+import { health } from "./health.js";
 import { count, date, h, named } from "./ui.js";
 
 const DISKS = {
@@ -24,7 +25,7 @@ export function mirrorState(mirror) {
     h("p", {}, h("b", {}, named(name)), " ", h(state === "behind" ? "span.error" : "span", {}, `is ${progress}`)),
     h("p.soft", {}, folder === "*" ? "Everything" : named(folder),
       target ? [" to ", named(target)] : " has not been copied yet", mirror.is_encrypted && ", encrypted"),
-    disk && h("p", {}, DISKS[disk]),
+    disk && !health.stale && h("p", {}, DISKS[disk]),
     left_out.length > 0 && h("p.soft", {}, "Left out: ", left_out.map((each, at) => [at > 0 && ", ", bucketTitle(each)])),
     keeps_past === false && h("p.soft", {}, "The target keeps no history."),
     target && h("p.soft", {}, mirror.tested_ms ? `Last tested on ${date(mirror.tested_ms)}.` : "Not tested yet."),

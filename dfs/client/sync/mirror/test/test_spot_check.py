@@ -8,11 +8,14 @@ from twisted.internet.defer import CancelledError
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands.status import mirror_line
+from dfs.client.errors import Unavailable
 from dfs.client.health import ProblemKind
 from dfs.client.sync.mirror import sample, spot_check
 from dfs.client.sync.mirror.sample import MAX_BYTES, MAX_FILES, MAX_OF_FILE, Sample
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.mirror.test.test_lost import lose_files
+from dfs.client.sync.mirror.test.test_removable import RUN as USB_RUN
+from dfs.client.sync.mirror.test.test_removable import UsbCase
 from dfs.client.sync.mirror.test.test_rounds import CHECK, RUN, MirrorCase
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.client.sync.test.services import AMAZON
@@ -148,6 +151,40 @@ class AllBucketsTests(WholeCase):
         self.world.run(WEEK)
         self.round()
         self.assertIn("b/" + STATE, self.status().test_problem)
+
+
+class UsbTests(UsbCase):
+    @slow
+    def test_when_plugged_in(self):
+        """A disk that was away when its test was due is tested once it is back, before it is safe to unplug."""
+        shorten_the_week(self)
+        running = self.begin(USB_RUN)
+        self.wait_for("safe to unplug")
+        self.world.run(5)
+        before = self.status().tested_ms
+        self.socket.pull()
+        self.disk.flip_bits("/mnt/usb/backup/old", 1)
+        self.world.run(2 * WEEK)
+        self.assertEqual((self.status().tested_ms, self.status().test_problem), (before, ""))
+
+        self.socket.plug_in(self.disk)
+        self.assertIn("1 missing or damaged file at the target, among them a/old", self.wait_for("safe to unplug"))
+        running.cancel()
+        self.assertRaises(CancelledError, self.world.run_until, running, 10)
+
+    def test_pulled_meanwhile(self):
+        """A disk that is pulled during the test is not called damaged."""
+        self.round()
+        shorten_the_week(self)
+        is_same = spot_check._is_same
+
+        async def pull_first(copy, path):
+            self.socket.pull()
+            return await is_same(copy, path)
+
+        self.patch(spot_check, "_is_same", pull_first)
+        self.assertRaises(Unavailable, self.round)
+        self.assertIsNone(self.status().tested_ms)
 
 
 class ServiceTests(ServiceCase):

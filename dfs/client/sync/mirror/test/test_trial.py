@@ -1,14 +1,13 @@
 """`dfs mirror test`, which tries a restore."""
 
-import os
-
-from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.errors import CommandFailed
 from dfs.cli.mirror import clusters as command
 from dfs.cli.mirror import testing
 from dfs.client.errors import PermissionDenied
 from dfs.client.sync.mirror import sample, trial
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.mirror.test.test_encrypted import EncryptedCase, key_file
+from dfs.client.sync.mirror.test.test_removable import UsbCase
 from dfs.client.sync.mirror.test.test_spot_check import alarms, shorten_the_week
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.client.sync.test.services import AMAZON
@@ -69,15 +68,25 @@ class EncryptedTests(EncryptedCase):
 class PlainTests(ServiceCase):
     @slow
     def test_one_bucket(self):
-        """A changed byte is found by the checksum.  A mirror without a stored target is told what to type."""
+        """A changed byte is found by the checksum."""
         self.serve(AMAZON)
-        url = os.environ["AWS_ENDPOINT_URL"]
-        self.mirror(f"run m {TARGET} --once --endpoint-url {url}")
-        self.assertIn(f"test {TARGET}/ --endpoint-url {url}", self.assertRaises(UsageError, self.mirror, "test m").hint)
+        self.run_once()
         without_cluster(self)
         self.assertEqual(figures(self.mirror(f"test {TARGET}"), "folder", "files", "read_bytes"), ("a/", 3, 11))
+        self.assertTrue(self.do(self.fs.mirrors.try_restore(TARGET)).has_passed)
         self.service.objects()["p/old"].body = b"ole"
         self.assertEqual(self.mirror(f"test {TARGET}", 1)["failed"], 1)
+
+
+class UsbTests(UsbCase):
+    @slow
+    def test_flipped_bit(self):
+        """A disk is tried without a cluster, and a flipped bit in a file fails the trial."""
+        self.round()
+        without_cluster(self)
+        self.assertEqual(self.mirror("test /mnt/usb/backup")["read_files"], 3)
+        self.disk.flip_bits("/mnt/usb/backup/old", 1)
+        self.assertEqual(self.mirror("test /mnt/usb/backup", 1)["failed"], 1)
 
 
 class ClusterTests(WholeCase):
