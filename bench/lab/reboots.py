@@ -6,6 +6,8 @@ A reboot is an orderly stop, and then a link that drops everything.  The S3 clie
 retries.  Each reboot prints one line of JSON:
 
     requests, failed, longest      of the client, from the stop until the machine is back and repair rests
+    longest at                     seconds from the SIGTERM to the beginning of that request
+    stop                           seconds that `dfs serve` took to stop
     stored                         bytes that the cluster held before
     written                        bytes that the client wrote until the machine was back
     copied while away, copied      bytes that repair copied until the machine was back, and in all
@@ -44,7 +46,7 @@ class Writer:
     """
 
     def __init__(self, client: Any, stored: dict[str, bytes]) -> None:
-        self.seconds: list[float] = []
+        self.times: list[tuple[float, float]] = []  # how long each request took, and when it began
         self.failures: list[str] = []
         self.written = 0
         self._client = client
@@ -64,7 +66,7 @@ class Writer:
                     request(draw)
                 except (BotoCoreError, ClientError) as error:
                     self.failures.append(str(error))
-                self.seconds.append(time.monotonic() - began)
+                self.times.append((time.monotonic() - began, began))
 
     def _put(self, draw: random.Random) -> None:
         name = f"new-{len(self._stored)}"
@@ -111,12 +113,12 @@ class RebootCase(LabCase):
         return int(self.status()["leader"].partition("-")[0].removeprefix("m"))
 
     def is_at_rest(self) -> bool:
-        """Whether all servers answer, nothing is being copied, and every file survives the loss of a machine."""
+        """Whether all servers answer, nothing is being copied, and every file has a copy on each machine."""
         status = self.status()
         if not status["leader"] or any(each["state"] != "alive" for each in status["chunk_servers"]):
             return False
         survives = status["health"]["survives"]
-        is_safe = bool(survives and survives["without_pause"]["machines"])
+        is_safe = bool(survives and survives["without_pause"]["machines"] and survives["files"]["machines"] == 2)
         return is_safe and not (status["debt"]["chunks"] or status["healing"]["moving"] or status["health"]["problems"])
 
     def copied(self) -> int:
@@ -134,7 +136,7 @@ class RebootCase(LabCase):
 
         writer = Writer(self.clients[other], self.stored)
         try:
-            self.until(lambda: len(writer.seconds) > 4, "the first requests")
+            self.until(lambda: len(writer.times) > 4, "the first requests")
             began = time.monotonic()
             self.running[host].stop()
             figures["stop"] = round(time.monotonic() - began, 2)
@@ -152,8 +154,9 @@ class RebootCase(LabCase):
 
         pause(EVENTS_DELAY)
         figures["copied"] = self.copied() - copied
-        longest = round(max(writer.seconds), 3)
-        return figures | {"requests": len(writer.seconds), "failed": writer.failures, "longest": longest}
+        longest, at = max(writer.times)
+        figures |= {"requests": len(writer.times), "failed": writer.failures}
+        return figures | {"longest": round(longest, 3), "longest at": round(at - began, 2)}
 
 
 def main() -> None:

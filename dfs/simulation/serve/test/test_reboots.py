@@ -73,6 +73,16 @@ class StopTests(RebootCase):
         self.assertEqual({(disk.state, disk.repair_in) for disk in self.disks(gone)}, {(NodeState.ALIVE, None)})
         self.assertEqual(self.pieces(files, *others), before)
 
+    def test_files_of_the_meantime(self):
+        """Each machine in turn gets its copy of what was written while it was away."""
+        machines = self.cluster(2, 2, 2)
+        for number, gone in enumerate(machines):
+            self.shut_down(gone)
+            files = self.fill(f"folder{number}", Scheme.copies(3))
+            gone.start()
+            self.wait(1.5 * DEAD_AFTER)
+            self.assertEqual(self.pieces(files, gone), FILES)
+
     def test_machine_stays_away(self):
         """It is healed when the wait ends.  A change of the leader does not prolong that."""
         self.cluster(2, 2, 1)
