@@ -71,6 +71,8 @@ LINGER = 2.0
 """Seconds from hearing that this member was removed until it stops."""
 RECORD_TIMEOUT = 2.0
 """Seconds for which a leader that stops waits for its last entry."""
+SIGN_OFF_TIMEOUT = 1.0
+"""Seconds for which a witness that stops waits until the other members know that."""
 LAST_ENTRY = 0.2
 """Seconds for which a follower that stops waits for that entry."""
 
@@ -264,6 +266,7 @@ class MetaServer(Service):
             await self._starting
         await self._record_time()
         await self._hand_over()
+        await self._sign_off()
         await self._close()
 
     async def _record_time(self) -> None:
@@ -295,6 +298,16 @@ class MetaServer(Service):
             _log.info("leadership could not be handed over: {error}", error=error)
         else:
             _log.info("{leader} is now the leader", leader=leader)
+
+    async def _sign_off(self) -> None:
+        """Tell the other members that this witness stops in order, so that its reboot raises no alarm."""
+        if self._service is None or self.stopped or self._failed or not is_witness(disk_of(self.config.node)):
+            return
+        telling = Deferred.fromCoroutine(self._peers.ask_all(ReportStop("", is_planned=True), Done))
+        try:
+            await deadline(telling, SIGN_OFF_TIMEOUT, self._runtime.reactor)
+        except DeadlineExceeded:
+            _log.info("not every metadata server was told of this stop")
 
     async def _close(self) -> None:
         if self.stopped:

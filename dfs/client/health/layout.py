@@ -139,6 +139,7 @@ class Member:
     :ivar disk: under `dfs serve` the name of the disk that it lies on, and else "".
     :ivar path: its folder, or that of its disk; "" if it is not known.
     :ivar is_up: it answered, or the leader hears it.
+    :ivar is_stopped: it is a witness that has stopped in order, and is expected back.
     :ivar site: that of its machine, or "".
     """
 
@@ -152,6 +153,7 @@ class Member:
     is_encrypted: bool = False
     version: str = ""
     site: str = ""
+    is_stopped: bool = False
 
     @property
     def host(self) -> str:
@@ -415,7 +417,8 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
         is_encrypted = bool(own and own.encrypted)
         version = view.version if view else ""
         address = _at(moved.get(disk_name), each.address)
-        members.append(Member(each.name, address, drive, disk_name, is_up, is_voter, path, is_encrypted, version))
+        member = Member(each.name, address, drive, disk_name, is_up, is_voter, path, is_encrypted, version)
+        members.append(evolve(member, is_stopped=each.is_stopped and view is None))
 
     sites = {disk.host: disk.site for disk in sorted(disks, key=lambda disk: not disk.is_down)}  # the living ones last
     members = [evolve(member, site=sites.get(member.host, "")) for member in members]

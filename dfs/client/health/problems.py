@@ -191,6 +191,9 @@ class _Finder:
         """
         disks = {disk.name for disk in self._layout.disks}
         for member in self._silent:
+            if member.is_stopped:
+                self._take(member.name, *OF_A_MEMBER)
+                continue
             if is_witness(member.disk) and member.name not in self._facts.failed_starts:
                 yield self._witness(member)
                 continue

@@ -204,6 +204,9 @@ def _doubt(facts: Facts) -> tuple[str, ...]:
         return "How safe the files are is not known yet.", "The metadata server has just started, or is busy."
     if any(disk.is_stopped for disk in layout.disks):
         return _stopped(facts)
+    if witness := next((member for member in layout.witnesses if member.is_stopped), None):
+        detail = "Without its vote, the loss of another machine may stop dfs."
+        return f"The witness {layout.machine_name(witness.host)} was stopped.", detail
     if unheard := [disk for disk in layout.in_state(NodeState.ALIVE) if not disk.has_reported]:
         return (layout.sentence(unheard, "has not reported yet", "have not reported yet"),)
     if facts.healing.counting:

@@ -110,6 +110,7 @@ class StatusRequests:
         self.on_tick: Callable[[], None] = lambda: None
         self._led_at: float | None = None
         self._stopped: dict[str, str] = {}  # why, by member
+        self._expected: dict[str, float] = {}  # until when, by member that has stopped in order
         self._outages: dict[str, tuple[float, ServeOutage]] = {}  # by host, with the time of the report
         self.ticker = Ticker(services.runtime.reactor, REFRESH_INTERVAL, self._tick, "status")
 
@@ -172,7 +173,10 @@ class StatusRequests:
             )
 
     async def report_stop(self, peer: PeerInfo, report: ReportStop) -> Done:
-        self._stopped[peer.name] = report.sentence
+        if report.is_planned:
+            self._expected[peer.name] = self._services.seconds() + self._services.config.machine_wait
+        else:
+            self._stopped[peer.name] = report.sentence
         self._update_stopped_alarms(self._raft())
         return Done()
 
@@ -194,11 +198,13 @@ class StatusRequests:
 
     def member_connected(self, name: str) -> None:
         self._stopped.pop(name, None)
+        self._expected.pop(name, None)
 
     def _update_stopped_alarms(self, raft: RaftStatus) -> None:
         """Keep an alarm for each member that stopped on an error, until it runs again or is removed."""
         self._stopped = {name: why for name, why in self._stopped.items() if name in (*raft.members, *raft.learners)}
         self._services.alarms.replace(ProblemKind.MEMBER, self._stopped)
+        self._expected = {name: until for name, until in self._expected.items() if self._services.seconds() < until}
 
     def _refresh(self) -> None:
         if self._reading is None:
@@ -281,7 +287,7 @@ class StatusRequests:
         belong = sorted((*raft.members, *raft.learners)) or list(known)
         leader = self._leader()
         disks = {**(leader.disk_space.disks if leader is not None else {}), raft.node: self._services.own_disk.info}
-        return tuple(MetaMember(name, known.get(name, ""), disks.get(name)) for name in belong)
+        return tuple(MetaMember(name, known.get(name, ""), disks.get(name), name in self._expected) for name in belong)
 
     async def checkpoints(self, _: GetCheckpoints) -> Checkpoints:
         """Return this member's latest state hashes, for the leader to compare."""

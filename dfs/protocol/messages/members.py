@@ -36,9 +36,13 @@ class Understood:
 
 @record
 class ReportStop:
-    """A member reports to the others the error on which it stops.  They show it as an alarm until it connects again."""
+    """A member reports to the others the error on which it stops.  They show it as an alarm until it connects again.
+
+    ``is_planned``: there is no error.  A witness says so, because it has no chunk server that would.
+    """
 
     sentence: MessageText
+    is_planned: Annotated[bool, Since(REBOOT_LEVEL)] = False
 
 
 @record
@@ -149,12 +153,13 @@ class GetStatus:
 class MetaMember:
     """
     A metadata server in the status.  ``disk`` is what the answerer knows: its own, and as the leader what the others
-    last told it.
+    last told it.  ``is_stopped``: it has said that it stops in order, less than DFS_MACHINE_WAIT ago.
     """
 
     name: NodeName
     address: Address
     disk: Annotated[DiskInfo | None, Since(LEVEL_5)] = None
+    is_stopped: Annotated[bool, Since(REBOOT_LEVEL)] = False
 
 
 @record

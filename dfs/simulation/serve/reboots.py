@@ -57,6 +57,7 @@ async def _check_status(owner: Owner, machine: ServedMachine, is_overdue: bool) 
     if is_overdue:
         is_given_up = all(disk.is_lost and disk.repair_in is None for disk in disks)
         assert is_given_up, f"repair still waits for {machine.name}"
+        assert health.problems, f"it is no problem that {machine.name} stays away"
         return
     assert all(disk.is_stopped for disk in disks), f"the stop of {machine.name} counts as a failure"
     assert not health.problems, f"the reboot of {machine.name} is a problem: {health.problems[0].summary}"

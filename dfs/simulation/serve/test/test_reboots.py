@@ -128,6 +128,23 @@ class StopTests(RebootCase):
         self.ask(lambda client: client.operator.change(disk.name, NodeChange.END_MAINTENANCE))
         self.assertEqual([(disk.state, disk.repair_in) for disk in self.disks(gone)], [(NodeState.DEAD, None)])
 
+    def test_witness(self):
+        """Each of two machines and their witness reboots, and uploads go on.  Only a long absence is a problem."""
+        machines = self.cluster(1, 1, 0)
+        for gone, other in zip(machines, (machines[1], machines[0], machines[0]), strict=True):
+            self.shut_down(gone)
+            self.assertTrue(self.do(self.owner.store(other, b"meanwhile")))
+            self.wait(DEAD_AFTER)
+            health = self.health()
+            self.assertEqual(health.problems, ())
+            self.assertIn(f"{gone.name} was stopped.", f"{health.verdict.headline} {health.verdict.detail}")
+            if gone.is_witness:
+                self.wait(MACHINE_WAIT)
+                self.assertIn("does not answer", self.health().problems[0].summary)
+            else:
+                gone.start()
+                self.wait(2 * DEAD_AFTER)
+
     def test_older_member(self):
         """While a member may be of 0.6.0, the log gets nothing new.  The server is still out of placement at once."""
         *_, gone = self.cluster(1, 1, 1)
