@@ -59,6 +59,7 @@ class DiskSpeed:
         self._samples: deque[tuple[float, bool]] = deque(maxlen=SAMPLE_COUNT)  # seconds, and whether it was busy
         self._work_done: deque[tuple[float, float]] = deque()  # by time, within WORK_WINDOW
         self._probed_at = self._changed_at = -math.inf
+        self._began = -math.inf  # of the latest probe
         self._repeat: IDelayedCall | None = None
         self._is_stopped = False
 
@@ -69,7 +70,8 @@ class DiskSpeed:
 
     def run(self, probe: Callable[[], Any]) -> Deferred[Any]:
         """Call ``probe`` on its thread, and take its time."""
-        return self._run(probe).addCallback(self._probed, self._clock.seconds())
+        self._began = self._clock.seconds()
+        return self._run(probe).addCallback(self._probed, self._began)
 
     def check(self, waited: float) -> None:
         """Begin a probe if there is a reason.  Call this every few seconds.
@@ -81,6 +83,11 @@ class DiskSpeed:
             self._work_done.append((now, self.work()))
         while now - self._work_done[0][0] > WORK_WINDOW:
             self._work_done.popleft()
+
+        # A probe that is long already need not end to tip the median.  On a slow disk that would take many seconds.
+        is_running = 0 < self._began - self._probed_at <= AWAKE_SECONDS
+        if is_running and self.sync_time < LONG_SYNC <= now - self._began:
+            self._take_median([*(each for each, _ in self._samples), now - self._began][-SAMPLE_COUNT:])
 
         if self.sync_time >= LONG_SYNC:
             pause = max(MIN_PAUSE, self._probed_at - self._changed_at)
@@ -100,7 +107,8 @@ class DiskSpeed:
         may_be_spin_up = is_long and began - self._probed_at > AWAKE_SECONDS
         self._probed_at = now
         if not may_be_spin_up:
-            self._add(now - began, is_long and self._has_much_work())
+            self._samples.append((now - began, is_long and self._has_much_work()))
+            self._take_median([each for each, _ in self._samples])
 
         self._cancel_repeat()
         is_unsettled = may_be_spin_up or is_long != (self.sync_time >= LONG_SYNC)
@@ -111,16 +119,15 @@ class DiskSpeed:
     def _has_much_work(self) -> bool:
         return bool(self._work_done) and self.work() - self._work_done[0][1] >= WORK_WINDOW
 
-    def _add(self, seconds: float, is_busy: bool) -> None:
+    def _take_median(self, samples: list[float]) -> None:
         was_long = self.sync_time >= LONG_SYNC
-        self._samples.append((seconds, is_busy))
-        times = sorted(each for each, _ in self._samples)
+        times = sorted(samples)
         if len(times) >= MAJORITY:
             self.sync_time = times[-MAJORITY]
         elif times[0] < LONG_SYNC:
             self.sync_time = times[0]
         if was_long != (self.sync_time >= LONG_SYNC):
-            self._changed_at = self._probed_at
+            self._changed_at = self._clock.seconds()
             self.on_change()
 
     def _cancel_repeat(self) -> None:

@@ -628,9 +628,11 @@ def _stop_clone(disk: Disk, layout: Layout) -> Advice:
     return Advice(text, f"{keep} Then restart {server}, which ends this problem.")
 
 
-def _replace_slow_disk(disk: Disk, layout: Layout) -> list[Advice]:
-    """Advise to find out why a disk is slow, and else to replace it."""
+def _replace_slow_disk(disk: Disk | None, layout: Layout) -> list[Advice]:
+    """Advise to find out why a disk is slow, and else to replace it.  ``disk`` is None for a metadata disk."""
     check = "Check its cable and `smartctl -a`, and replace the disk unless another program keeps it busy."
+    if disk is None:
+        return [Advice(check, "The metadata servers on the other disks take over its work where they can.")]
     meanwhile = "Uploads and reads avoid it where they can. dfs uses it as before once it is fast again."
     leave = ("dfs", "retire") if layout.starter is Starter.SERVE else ("dfs", "node", "drain")
     return [
@@ -775,7 +777,7 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
             how = "Keep the folder of a server that you remove as evidence, and add a new one with `dfs meta add`."
         return [Advice("Test the memory and the disk under a metadata server that differs.", how)]
 
-    if kind is ProblemKind.SLOW_DISK and disk is not None:
+    if kind is ProblemKind.SLOW_DISK:
         return _replace_slow_disk(disk, layout)
     if kind is ProblemKind.CLONE and disk is not None:
         return [_stop_clone(disk, layout)]

@@ -51,6 +51,13 @@ class SpeedTests(SynchronousTestCase):
         self.wait(10)
         self.assertEqual(self.speed.sync_time, FAST)
 
+    def test_third_probe_need_not_end(self) -> None:
+        """A very slow disk is known as soon as its third probe is long."""
+        self.seconds = 8.0
+        self.probe()
+        self.wait(19)
+        self.assertEqual(self.speed.sync_time, 1.0)
+
     def test_stall(self) -> None:
         """Two stalls in a row do not move the sync time."""
         self.speed.on_change = self.fail

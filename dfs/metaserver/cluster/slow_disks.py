@@ -12,10 +12,11 @@ from attrs import define
 
 from dfs.disk.probe import DiskState
 from dfs.disk.speed import LONG_SYNC
-from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.roster import Roster
+from dfs.metaserver.services import Services
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk
 from dfs.runtime.units import format_sync_time
 
 SLOW_RATIO = 10
@@ -34,6 +35,10 @@ FORGET_AFTER = 3600.0
 
 ALARM_AFTER = 180.0
 """Seconds for which a disk is slow until the owner is told."""
+
+
+OWN_DISK = 0
+"""Stands for this metadata server's disk, if no chunk server reports on it.  No node has this number."""
 
 
 def usual_time(times: Sequence[float], own: float) -> float:
@@ -150,17 +155,24 @@ def is_slow(sync_time: float, roster: Roster, now: float) -> bool:
     return stands_out(sync_time, usual_time(sorted(sync_times(roster, now).values()), math.inf))
 
 
-def review_disks(disks: SlowDisks, roster: Roster, alarms: Alarms, now: float) -> None:
+def review_disks(disks: SlowDisks, services: Services) -> None:
     """Update the set of slow disks that uploads and reads avoid, and the alarms about them."""
+    roster = services.roster
+    member = services.config.node
+    now = services.seconds()
     times = sync_times(roster, now)
+    if is_metadata_disk(disk_of(member)) and (own := services.own_disk.sync_time()):
+        times[OWN_DISK] = own
     disks.review(times, {number for number in times if (entry := roster.entry(number)) and entry.is_busy}, now)
-    slow = disks.slow
+    slow = disks.slow - {OWN_DISK}
     roster.changed |= slow ^ roster.slow_disks
     roster.slow_disks = slow
 
-    messages = {
-        roster.name(node): f"the disk of {roster.name(node)} is slow: it takes {format_sync_time(own)} to sync a write,"
-        f" and the other disks take {format_sync_time(usual)}"
-        for node, (own, usual) in disks.lasting.items()
-    }
-    alarms.replace(ProblemKind.SLOW_DISK, messages)
+    messages = {}
+    for node, (own, usual) in disks.lasting.items():
+        name = member if node == OWN_DISK else roster.name(node)
+        figures = (
+            f"it takes {format_sync_time(own)} to sync a write, and the other disks take {format_sync_time(usual)}"
+        )
+        messages[name] = f"the disk of {name} is slow: {figures}"
+    services.alarms.replace(ProblemKind.SLOW_DISK, messages)

@@ -139,7 +139,7 @@ class StatusRequests:
         self._expire_outages(raft)
         self._gateways()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
-        review_disks(self._slow_disks, self._services.roster, self._services.alarms, self._services.seconds())
+        review_disks(self._slow_disks, self._services)
         self._refresh()
         self.on_tick()
 

@@ -63,7 +63,7 @@ class ProblemKind(enum.StrEnum):
     HALF_MOVED = "half-moved"  # the top folder
     UNKNOWN_REPLICAS = "unknown-replicas"  # the chunk server
     DRAIN = "drain"  # the chunk server
-    SLOW_DISK = "slow-disk"  # the chunk server
+    SLOW_DISK = "slow-disk"  # the chunk server, or the member on a disk without one
     SLOW_LINK = "slow-link"  # the chunk server
     BROKEN_LINK = "broken-link"  # both chunk servers
     MTU = "mtu"  # both chunk servers

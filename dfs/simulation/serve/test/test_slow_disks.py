@@ -102,6 +102,23 @@ class SlowDiskTests(ServeCase):
         self.assertIn(record_of(drive).name, self.copies("files/new"))
 
     @slow
+    def test_metadata_disk(self):
+        """A slow disk without a chunk server loses the leadership, and is a problem too."""
+        self.patch(slow_disks, "ALARM_AFTER", 10.0)
+        nas = self.machine(3, has_ssd=True)
+        ssd = nas.drives[nas.metadata]
+        ssd.slow_down(0.8)
+        self.wait(NOTICED_AFTER)
+        (problem,) = self.health().problems
+        self.assertEqual((problem.kind, disk_of(problem.subject)), (ProblemKind.SLOW_DISK, record_of(ssd).name))
+        terms = []
+        for _ in range(2):
+            self.wait(20.0)
+            self.assertNotEqual(self.leading_disk(), record_of(ssd).name)
+            terms.append(self.ask(lambda client: client.membership.members()).term)
+        self.assertEqual(terms[0], terms[1])
+
+    @slow
     def test_check_can_fail(self):
         """The simulator's event notices if uploads go on waiting."""
         self.patch(slow_disks, "SLOW_RATIO", 1e9)
