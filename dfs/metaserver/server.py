@@ -40,7 +40,7 @@ from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.cluster.reluctance import Reluctance
 from dfs.metaserver.cluster.roster import Roster
-from dfs.metaserver.cluster.slow_disks import is_slow
+from dfs.metaserver.cluster.slow_disks import is_own_disk_slow
 from dfs.metaserver.cluster.store_growth import StoreGrowth
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import TablesHang, note_damage, open_machine
@@ -410,7 +410,7 @@ class MetaServer(Service):
         """The reason why another member had better lead, or "" if there is none."""
         if is_witness(disk_of(services.config.node)):
             return "it is a witness"
-        if is_slow(self._own_disk.sync_time(), services.roster, services.seconds()):
+        if is_own_disk_slow(services):
             return "its disk is slow"
         return ""
 

@@ -10,6 +10,7 @@ from dfs.client.admin.status import Look, best_view
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ChunkServerInfo, DiskLabel, MetaMember, ProblemKind, Status
 from dfs.raft.survivor import EPOCH, epoch_of
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness
 
 
 @frozen
@@ -29,6 +30,7 @@ class MemberStatus:
     has_failed_disk: bool = False
     is_too_old: bool = False
     own_address: str = ""
+    has_slow_disk: bool = False
 
 
 @frozen
@@ -66,6 +68,12 @@ class ClusterStatus:
         return [member.name for member in self.members if member.answers and not member.has_failed_disk]
 
     @property
+    def has_slow_metadata_disk(self) -> bool:
+        """Whether the member on a metadata disk is slow, and so would hand back the leadership."""
+        disks = (disk_of(member.name) for member in self.members if member.has_slow_disk)
+        return any(is_metadata_disk(disk) and not is_witness(disk) for disk in disks)
+
+    @property
     def too_old(self) -> list[str]:
         return [member.name for member in self.members if member.is_too_old]
 
@@ -101,4 +109,6 @@ def _member(listed: MetaMember, view: Status | None, is_too_old: bool) -> Member
 
     own = next((each for each in view.members if each.name == listed.name), listed)
     has_failed_disk = own.disk is not None and own.disk.state is DiskState.FAILED
-    return MemberStatus(listed.name, listed.address, True, view.applied, has_failed_disk, is_too_old, own.address)
+    return MemberStatus(
+        listed.name, listed.address, True, view.applied, has_failed_disk, is_too_old, own.address, own.is_slow
+    )

@@ -219,7 +219,7 @@ class Reconciler:
             coding=coding,
             backups=backups,
             has_grown=self._actor.has_grown,
-            may_ask_to_lead=self._metadata.may_ask_to_lead,
+            may_ask_to_lead=self._metadata.may_ask_to_lead and not status.has_slow_metadata_disk,
             namesakes=self._observe_namesakes(),
         )
 

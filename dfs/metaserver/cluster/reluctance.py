@@ -1,8 +1,8 @@
 """A member that had better not lead, such as one on a slow disk, hands the leadership on whenever it gets it.
 
-It still campaigns and leads where nobody else can.  It does not know whether another member has a reason too.  So it
-tries the others in turn, and the leadership ends up with one that has none.  Proposals wait during a transfer, so the
-pause between two tries doubles.
+It still campaigns and leads where nobody else can.  It never hands over to a witness.  Of the other members it does not
+know whether they have a reason too.  So it tries them in turn, and the leadership ends up with one that has none.
+Proposals wait during a transfer, so the pause between two tries doubles.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from twisted.logger import Logger
 
 from dfs.raft.errors import RaftError
 from dfs.raft.interfaces import RaftStatus
+from dfs.runtime.local_cluster import disk_of, is_witness
 
 _log = Logger()
 
@@ -52,9 +53,8 @@ class Reluctance:
         if now - self._tried_at < self._pause or not (reason := self._reason()):
             return
         status = self._raft.status()
-        able = sorted(
-            each.name for each in status.progress if each.name in status.members and each.alive and each.caught_up
-        )
+        ready = (each.name for each in status.progress if each.alive and each.caught_up)
+        able = sorted(name for name in ready if name in status.members and not is_witness(disk_of(name)))
         if not able:  # also on a follower
             return
 

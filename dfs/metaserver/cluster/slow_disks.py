@@ -145,14 +145,16 @@ def sync_times(roster: Roster, now: float) -> dict[int, float]:
     }
 
 
-def is_slow(sync_time: float, roster: Roster, now: float) -> bool:
-    """Whether the disk of a metadata server with this sync time stands out beside the chunk servers' disks.
+def is_own_disk_slow(services: Services) -> bool:
+    """Whether this metadata server's disk stands out beside the chunk servers' disks.
 
     The member may share its disk with one of them, so the longest of their times is left out.
     """
+    sync_time = services.own_disk.sync_time()
     if sync_time < LONG_SYNC:
         return False
-    return stands_out(sync_time, usual_time(sorted(sync_times(roster, now).values()), math.inf))
+    times = sync_times(services.roster, services.seconds())
+    return stands_out(sync_time, usual_time(sorted(times.values()), math.inf))
 
 
 def review_disks(disks: SlowDisks, services: Services) -> None:

@@ -17,7 +17,7 @@ from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.cluster.bad_paths import review_paths
 from dfs.metaserver.cluster.identity import members
-from dfs.metaserver.cluster.slow_disks import SlowDisks, review_disks
+from dfs.metaserver.cluster.slow_disks import SlowDisks, is_own_disk_slow, review_disks
 from dfs.metaserver.healing.debt import Debt
 from dfs.metaserver.leader import reboots
 from dfs.metaserver.leader.leader import Leader
@@ -287,7 +287,11 @@ class StatusRequests:
         belong = sorted((*raft.members, *raft.learners)) or list(known)
         leader = self._leader()
         disks = {**(leader.disk_space.disks if leader is not None else {}), raft.node: self._services.own_disk.info}
-        return tuple(MetaMember(name, known.get(name, ""), disks.get(name), name in self._expected) for name in belong)
+        slow = raft.node if is_own_disk_slow(self._services) else None
+        return tuple(
+            MetaMember(name, known.get(name, ""), disks.get(name), name in self._expected, name == slow)
+            for name in belong
+        )
 
     async def checkpoints(self, _: GetCheckpoints) -> Checkpoints:
         """Return this member's latest state hashes, for the leader to compare."""

@@ -154,12 +154,14 @@ class MetaMember:
     """
     A metadata server in the status.  ``disk`` is what the answerer knows: its own, and as the leader what the others
     last told it.  ``is_stopped``: it has said that it stops in order, less than DFS_MACHINE_WAIT ago.
+    ``is_slow``: its disk is so slow that it had better not lead.  A member says that only of itself.
     """
 
     name: NodeName
     address: Address
     disk: Annotated[DiskInfo | None, Since(LEVEL_5)] = None
     is_stopped: Annotated[bool, Since(REBOOT_LEVEL)] = False
+    is_slow: Annotated[bool, Since(SLOW_DISK_LEVEL)] = False
 
 
 @record

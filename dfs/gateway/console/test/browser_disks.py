@@ -43,6 +43,7 @@ class DisksTests(BrowserCase):
             expect(self.cell(number, "Errors")).to_have_text(re.compile(r"^0since \d"))
             expect(self.cell(number, "Damaged copies")).to_have_text("0")
             expect(self.cell(number, "Last scrub ended")).to_have_text(re.compile(r"20\d\d, \d\d:\d\d"))
+            expect(self.cell(number, "Sync time")).to_have_text(re.compile(r"^[\d.]+ m?s$"))
 
         self.rot(paths[1])
         expect(self.cell(2, "Damaged copies")).to_have_text("1all repaired")

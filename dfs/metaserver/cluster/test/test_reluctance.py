@@ -9,6 +9,8 @@ from dfs.metaserver.cluster.reluctance import Reluctance
 from dfs.raft.errors import TransferFailed
 from dfs.raft.interfaces import MemberProgress, RaftStatus
 
+WITNESS = "pi-witness1.m1"
+
 
 class ReluctanceTests(SynchronousTestCase):
     """The test itself is the member "a", whose transfers all fail."""
@@ -18,9 +20,16 @@ class ReluctanceTests(SynchronousTestCase):
         self.tries: list[tuple[int, str | None]] = []
 
     def status(self) -> RaftStatus:
-        others = (("b", True, True), ("c", True, True), ("down", False, True), ("late", True, False))
+        others = (
+            ("b", True, True),
+            ("c", True, True),
+            ("down", False, True),
+            ("late", True, False),
+            (WITNESS, True, True),
+        )
         progress = tuple(MemberProgress(name, 1, *rest) for name, *rest in (*others, ("learner", True, True)))
-        return RaftStatus("a", "leader", 1, "a", 1, 1, 1, ("a", "b", "c", "down", "late"), progress=progress)
+        voters = ("a", *(name for name, *_ in others))
+        return RaftStatus("a", "leader", 1, "a", 1, 1, 1, voters, progress=progress)
 
     def transfer(self, to: str | None = None) -> Deferred[str]:
         self.tries.append((self.now, to))

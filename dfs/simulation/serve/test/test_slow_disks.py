@@ -4,7 +4,9 @@ from dfs.gateway.notify.evidence import Absent, Evidence
 from dfs.metaserver.cluster import slow_disks
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import disk_of
+from dfs.serve.metadata_disk import LEAD_PAUSE
 from dfs.simulation.serve import slowness
+from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.owner import record_of
 from dfs.simulation.serve.slowness import NOTICED_AFTER, QUICK
 from dfs.simulation.serve.test.test_recovery import ServeCase
@@ -103,7 +105,7 @@ class SlowDiskTests(ServeCase):
 
     @slow
     def test_metadata_disk(self):
-        """A slow disk without a chunk server loses the leadership, and is a problem too."""
+        """A slow disk without a chunk server loses the leadership, does not get it back, and is a problem too."""
         self.patch(slow_disks, "ALARM_AFTER", 10.0)
         nas = self.machine(3, has_ssd=True)
         ssd = nas.drives[nas.metadata]
@@ -111,12 +113,11 @@ class SlowDiskTests(ServeCase):
         self.wait(NOTICED_AFTER)
         (problem,) = self.health().problems
         self.assertEqual((problem.kind, disk_of(problem.subject)), (ProblemKind.SLOW_DISK, record_of(ssd).name))
-        terms = []
-        for _ in range(2):
-            self.wait(20.0)
-            self.assertNotEqual(self.leading_disk(), record_of(ssd).name)
-            terms.append(self.ask(lambda client: client.membership.members()).term)
-        self.assertEqual(terms[0], terms[1])
+        self.assertNotEqual(self.leading_disk(), record_of(ssd).name)
+
+        term = self.ask(lambda client: client.membership.members()).term
+        self.wait(LEAD_PAUSE * DEAD_AFTER + 5)
+        self.assertEqual(self.ask(lambda client: client.membership.members()).term, term)
 
     @slow
     def test_check_can_fail(self):
