@@ -54,8 +54,7 @@ async def _advance_node(leader: Leader, number: int) -> bool:
     entry = leader.services.roster.entry(number)
     if entry is None:
         return False
-    has_deadline = entry.record.standing == Standing.MAINTENANCE or entry.life.is_awaited
-    if has_deadline and entry.life.until_ms <= leader.now_ms():
+    if entry.record.standing == Standing.MAINTENANCE and entry.life.until_ms <= leader.now_ms():
         await leader.services.database.propose(EndMaintenance(number, True), Changed)
     if entry.life.wish != DesiredState.REMOVE:
         return False

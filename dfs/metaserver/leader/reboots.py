@@ -15,7 +15,7 @@ Nobody waits for a failed disk, for the only machine, or for a disk of a machine
 from __future__ import annotations
 
 from dfs.disk.probe import DiskState
-from dfs.metaserver.apply.commands import BeginMaintenance, Command, NodeDied, NodeReturned
+from dfs.metaserver.apply.commands import BeginMaintenance, Command, EndMaintenance, NodeDied, NodeReturned
 from dfs.metaserver.cluster.roster import ChunkServerEntry
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.records import DesiredState, Standing
@@ -61,7 +61,7 @@ def repair_in_ms(leader: Leader, number: int) -> int | None:
 
 
 def review(leader: Leader) -> list[Command]:
-    """The commands for the awaited nodes that are back, and for those whose machine is back without them."""
+    """The commands for the awaited nodes that are back, are overdue, or whose machine is back without them."""
     roster = leader.services.roster
     commands: list[Command] = []
     for number in roster.numbers():
@@ -70,6 +70,8 @@ def review(leader: Leader) -> list[Command]:
             continue
         if _answers(leader, number):
             commands.append(NodeReturned(number))
+        elif entry.life.until_ms <= leader.now_ms():
+            commands.append(EndMaintenance(number, lapsed=True))
         elif _machine_runs(leader, number, entry):
             commands += as_for_one_disk(leader, number)
     return commands

@@ -22,8 +22,9 @@ async def shut_down(owner: Owner, machine: ServedMachine) -> None:
 
 async def machine_reboots(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     """Shut a machine down and start it again: soon, or after its disks would have counted as dead, or too late."""
-    if not machine.is_announced:
+    if machine.state is None or not machine.is_announced:
         return
+    host = machine.state.host
     is_checked = await _can_do_without_a_machine(owner)
     if is_checked:
         for _, _, drive in owner.drives():
@@ -36,7 +37,7 @@ async def machine_reboots(owner: Owner, machine: ServedMachine, dice: Dice) -> N
         assert await owner.store(other, b"during a reboot"), f"{other.name} takes no upload while {machine.name} is off"
     await owner.sleep(absence)
     if is_checked:
-        await _check_status(owner, machine, is_overdue=absence > MACHINE_WAIT)
+        await _check_status(owner, machine, host, is_overdue=absence > MACHINE_WAIT)
     machine.start()
 
 
@@ -50,10 +51,10 @@ async def _can_do_without_a_machine(owner: Owner) -> bool:
     return is_steady and owner.ledger.is_whole and health.survives.without_pause.machines > 0
 
 
-async def _check_status(owner: Owner, machine: ServedMachine, is_overdue: bool) -> None:
+async def _check_status(owner: Owner, machine: ServedMachine, host: str, is_overdue: bool) -> None:
     health = await owner.health()
     assert health is not None, f"nothing serves while {machine.name} is off"
-    disks = health.layout.machines.get(machine.host.ip, ())
+    disks = () if machine.is_witness else health.layout.machines[host]
     if is_overdue:
         is_given_up = all(disk.is_lost and disk.repair_in is None for disk in disks)
         assert is_given_up, f"repair still waits for {machine.name}"
