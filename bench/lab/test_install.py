@@ -295,7 +295,7 @@ class InstallTests(RealClusterCase):
         done = self.type(f"{{ {back_up} }} <<END\n{keys['secret_access_key']}\nEND")
         self.assertRegex(done.stdout, r"(?s)keeps history.*`dfs serve` on \S+ does the copying")
         self.assertEqual(self.unit("InvocationID"), running)
-        self.type(*others)
+        self.type("".join(others))
         self.assertIn("  + ExecReload=", self.install("--gateway-processes 1").stdout)
         self.assertEqual(self.type("stat --format=%U backup.key cluster.key").stdout.split(), [OWNER] * 2)
         self.until(self.is_backed_up, "the mirror's copy")

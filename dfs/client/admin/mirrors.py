@@ -44,7 +44,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         mirror.name,
         mirror.folder,
         mirror.user,
-        target or (stored.address if stored else ""),
+        target or (stored.address if stored and details.machine else ""),
         state,
         lag_ms / 1000,
         mirror.alarm_ms / 1000,

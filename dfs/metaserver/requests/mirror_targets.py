@@ -15,6 +15,7 @@ from dfs.metaserver.requests.mirrors import check_new_mirror, check_runner
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.mirrors import stored_targets
+from dfs.metaserver.tables.quoting import quoted
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.interfaces import PeerInfo
@@ -80,10 +81,13 @@ class MirrorTargetRequests:
             return m.OpenedTarget(test.request.target, test.request.secrets, False, test.request.prepares)
 
         name = request.name
+        if await self._database.read(schema.MIRRORS.get, name) is None:
+            hint = "`dfs mirror list` shows them; a target is written as in s3://backup or /mnt/usb"
+            raise FileNotFound(f"there is no mirror named {quoted(name)}", hint)
         record = await self._database.read(schema.MIRROR_TARGETS.get, name)
         if record is None or record.details.target is None or record.secrets is None:
             hint = f"name the target, or store one with `dfs mirror change {name} --to TARGET`"
-            raise FileNotFound(f"there is no mirror named {name} that has a stored target", hint)
+            raise FileNotFound(f"the mirror {name} has no stored target", hint)
         details = record.details
         if request.machine not in ("", details.machine):
             raise PreconditionFailed(f"the machine {details.machine} runs the mirror {name} now")

@@ -74,6 +74,11 @@ class ServedMirrorTests(ServeCase):
         self.assertRegex(self.dfs("status"), "leaves out camera/")
         self.assertIn("`dfs serve` runs the mirror cloud already", self.dfs("mirror", "run", "cloud", code=1))
 
+        said += served.errors
+        self.assertEqual(served.stop(), 0)
+        served = self.serve(1, self.disks("a", "b"), "--processes", "3", DFS_REPLICATION="1")
+        self.until(has_runner, "the mirror after a start with a new disk")
+
         said += self.dfs("mirror", "change", "cloud", "--access-key", "second-key", "--json", data=SECRET + b"2")
         self.assertEqual(self.run_dfs("user", "remove", "near", *there).returncode, 0)
         self.dfs("put", "-", "photos/2", data=b"text")
