@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from dfs.client.s3_metadata import properties_of
 from dfs.client.sync.mirror import sample
 from dfs.client.sync.mirror.check import check
 from dfs.client.sync.options import SCHEME
@@ -30,7 +31,7 @@ async def damage_a_copy(sites: Sites, name: str, content: bytes, dice: Dice) -> 
     if kind == "deleted":
         await sites.copies.delete(name)
     else:
-        properties = (await sites.copies.stat(name)).properties
+        properties = properties_of(await sites.copies.stat(name))
         other = bytes(byte ^ 1 for byte in content)
         await sites.copies.upload(other, name, replace=True, replication=1, properties=lambda: properties)
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from random import Random
+import hashlib
+import heapq
 from typing import Generic, TypeVar
 
 T = TypeVar("T")
@@ -14,29 +15,29 @@ MAX_OF_FILE = 32 << 20
 
 
 class Sample(Generic[T]):
-    """A sample of files, in which each file that is offered is as likely as any other (reservoir sampling).
+    """A sample of files, in which each file that is offered is as likely as any other.  Each gets a random rank, and
+    the highest ranks stay.
 
+    :param seed: random bytes, which decide the ranks.
     :ivar offered: how many files it was drawn from.
     """
 
-    def __init__(self, random: Random) -> None:
-        self._random = random
-        self._kept: list[tuple[T, int]] = []
+    def __init__(self, seed: bytes) -> None:
+        self._seed = seed
+        self._kept: list[tuple[bytes, int, T, int]] = []  # a heap of rank, number, file and size
         self.offered = 0
 
     def offer(self, file: T, size: int) -> None:
         self.offered += 1
-        if len(self._kept) < MAX_FILES:
-            self._kept.append((file, size))
-        elif (place := self._random.randrange(self.offered)) < MAX_FILES:
-            self._kept[place] = file, size
+        rank = hashlib.sha256(self._seed + self.offered.to_bytes(8)).digest()
+        push = heapq.heappush if len(self._kept) < MAX_FILES else heapq.heappushpop
+        push(self._kept, (rank, self.offered, file, size))
 
     def drawn(self) -> list[T]:
         """The files to read.  One that no longer fits into MAX_BYTES is left out."""
-        self._random.shuffle(self._kept)
         left = MAX_BYTES
         files = []
-        for file, size in self._kept:
+        for _, _, file, size in sorted(self._kept, reverse=True):
             if (length := length_to_read(size)) <= left:
                 left -= length
                 files.append(file)

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from random import Random
 
 from attrs import evolve, frozen
 
@@ -47,7 +46,7 @@ class _Copy:
 
 async def spot_check(client: BaseClient, found: MirrorLag, location: Location) -> BackupTest:
     """Test a mirror's copy.  It changes nothing.  Raises DFSError."""
-    sample: Sample[tuple[_Copy, str]] = Sample(Random(location.setup.runtime.entropy(16)))
+    sample: Sample[tuple[_Copy, str]] = Sample(location.setup.runtime.entropy(16))
     async for copy in _copies(client, found, location):
         if copy.mirror.position <= copy.mirror.doubted:  # the next round compares all of it
             continue

@@ -8,7 +8,6 @@ it: its checksum, or the tags of its encryption.
 from __future__ import annotations
 
 from collections import Counter
-from random import Random
 
 from dfs.client.errors import ChunkUnreadable, DFSError, FileNotFound, Unavailable
 from dfs.client.health.words import count
@@ -44,7 +43,7 @@ async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialRe
 class _Trial:
     def __init__(self, setup: Setup) -> None:
         self._setup = setup
-        self._sample: Sample[tuple[Location, str, str, Entry]] = Sample(Random(setup.runtime.entropy(16)))
+        self._sample: Sample[tuple[Location, str, str, Entry]] = Sample(setup.runtime.entropy(16))
         self._counts: Counter[str] = Counter()
 
     async def run(self, top: Location, state: State, key: BackupKey | None) -> TrialResult:

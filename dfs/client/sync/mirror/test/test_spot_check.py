@@ -2,7 +2,6 @@
 
 import os
 from collections import Counter
-from random import Random
 
 from twisted.internet.defer import CancelledError
 from twisted.trial.unittest import SynchronousTestCase
@@ -37,7 +36,7 @@ def alarms(case):
 
 
 def drawn(seed, sizes):
-    found = Sample(Random(seed))
+    found = Sample(bytes([seed]))
     for number, size in enumerate(sizes):
         found.offer(number, size)
     return found.drawn()
