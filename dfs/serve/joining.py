@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from dfs.client.admin.invitations import hosts_of
-from dfs.client.api import Client, connect
+from dfs.client.api import connect
 from dfs.client.errors import FileNotFound, PermissionDenied, Unavailable
 from dfs.client.logins import Login
-from dfs.protocol.messages import Members
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
@@ -16,6 +15,11 @@ from dfs.serve.machine import Machine
 from dfs.serve.record import MachineConfig
 
 REQUEST_TIMEOUT = 10.0
+UNREACHABLE = (
+    "check that the cluster runs, and that this machine can reach {hosts}. If the machines meet in another network, "
+    "such as a VPN, restart `dfs serve` on the inviting machine with --advertise and its address in that network. "
+    "Then run `dfs invite` again"
+)
 
 
 class InvitationRefused(CommandFailed):
@@ -38,10 +42,16 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
     disk = machine.first_disk()
     await machine.look_up_members(login.meta)
     machine.find_address(login.meta)
+    is_reached = False
     try:
         async with connect(login.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=login) as client:
-            members = await _first_answer(client, login)
+            is_reached = True
+            members = await client.membership.members()
             key, free_name = await client.membership.join(machine.name)
+    except Unavailable as error:
+        if is_reached:
+            raise
+        raise Unavailable(error.message, UNREACHABLE.format(hosts=hosts_of(login)), error.nodes) from error
     except (PermissionDenied, FileNotFound) as error:
         raise InvitationRefused(
             "the invitation was used already, or has expired", "`dfs invite` makes a new one", 7
@@ -54,16 +64,3 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
     else:
         machine.note_lost(disks)
     machine.adopt(disk, ())
-
-
-async def _first_answer(client: Client, login: Login) -> Members:
-    """Ask the cluster for its members.  Raises Unavailable with advice on the invitation's addresses, and DFSError."""
-    try:
-        return await client.membership.members()
-    except Unavailable as error:
-        hint = (
-            f"check that the cluster runs, and that this machine can reach {hosts_of(login)}. If the machines meet in "
-            "another network, such as a VPN, restart `dfs serve` there with --advertise and its address in that "
-            "network. Then run `dfs invite` again"
-        )
-        raise Unavailable(error.message, hint, error.nodes) from error

@@ -17,6 +17,14 @@ class CopiesTests(SynchronousTestCase):
         found = [str(next_scheme(None, [disks], True, True)) for disks in (1, 2, 3, 4, 8)]
         self.assertEqual(found, ["1 copy", "2 copies", "3 copies", "2+2", "4+2"])
 
+    def test_sites(self):
+        """A code that would not survive the loss of a site gives way to copies, which do."""
+        machines = [1] * 8
+        found = [str(next_scheme(None, machines, True, True, sites)) for sites in ([8], [6, 1, 1])]
+        self.assertEqual(found, ["4+2", "3 copies"])
+        present = policy_for(Scheme(4, 2), machines, automatic=True)
+        self.assertEqual(next_scheme(present, machines, True, True, [6, 1, 1]), Scheme.copies(3))
+
     def test_growth(self):
         """Copies rise up to three.  A code gives way to a safer scheme only while nothing is stored."""
         self.assertEqual([after("1", [1], now) for now in ([1], [1, 1], [4])], [None, "2 copies", "3 copies"])

@@ -71,6 +71,34 @@ class MetadataDiskTests(SynchronousTestCase):
             self.assertEqual(settle(disks(a=3) | ssds("a", fullness=fullness), views(*before))[0], after)
 
 
+def at_sites(places, **sites):
+    return {name: evolve(disk, site=sites[disk.machine]) for name, disk in places.items()}
+
+
+class SiteTests(SynchronousTestCase):
+    def test_spread(self):
+        """A member moves to a site that has none.  Within two sites the members still use three machines."""
+        for places, before, after in (
+            (at_sites(disks(a=1, b=1, c=1, d=1), a="x", b="x", c="y", d="z"), ["a-1", "b-1", "c-1"], "acd"),
+            (at_sites(disks(a=1, b=1, c=1, d=1), a="x", b="x", c="x", d="y"), ["a-1", "b-1", "c-1"], "abd"),
+            (at_sites(disks(a=2, b=1, c=2), a="x", b="x", c="y"), ["a-1", "a-2", "c-1"], "abc"),
+        ):
+            found, fewest = settle(places, views(*before))
+            self.assertEqual(("".join(name[0] for name in found), fewest), (after, 3))
+
+    def test_site_without_its_line(self):
+        """Its member is not replaced at once by a second one at another site, which would have to move back."""
+        places = at_sites(disks(a=1, b=1, c=1, d=1), a="x", b="x", c="y", d="z")
+        places["d-1"] = evolve(places["d-1"], is_alive=False)
+        self.assertIsNone(next_step(places, views("a-1", "c-1", "d-1", d1=60.0), DEAD_AFTER))
+        self.assertEqual(next_step(places, views("a-1", "c-1", "d-1", d1=MACHINE_TIMEOUT + 1), DEAD_AFTER), Add("b-1"))
+
+    def test_two_metadata_disks_at_one_site(self):
+        """The second gets no member, which would be removed again."""
+        places = at_sites(disks(a=1, b=1, c=1, d=1) | ssds("a", "b"), a="x", b="x", c="y", d="z")
+        self.assertEqual(settle(places, views("a-1", "c-1", "d-1"))[0], ["a-ssd1", "c-1", "d-1"])
+
+
 class PlanTests(SynchronousTestCase):
     def test_growth(self):
         """There are as many members as disks, up to three."""

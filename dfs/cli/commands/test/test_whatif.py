@@ -40,7 +40,7 @@ class NobodyTests(SynchronousTestCase):
     def test_exit_code(self) -> None:
         """A chunk server or rack that is not there is exit code 3, as it is for `dfs node`."""
         client: Any = FakeClient()
-        for words in (["--drain", "chunk-9"], ["--lose", "chunk-9"], ["--lose-rack", "r9"]):
+        for words in (["--drain", "chunk-9"], ["--lose", "chunk-9"], ["--lose-rack", "r9"], ["--lose-site", "s9"]):
             asking = Deferred.fromCoroutine(whatif(client, parse(["whatif", *words]), client))
             error = self.failureResultOf(asking, CommandFailed).value
             assert isinstance(error, CommandFailed)
@@ -112,7 +112,7 @@ class MetadataTests(SynchronousTestCase):
             for n, (host, disk) in enumerate(places)
         )
         members = tuple(
-            Member(f"m{n}", f"{host}:7000", (host, disk), path=f"/mnt/{disk}/metadata")
+            Member(f"m{n}", f"{host}:7000", (host, disk), path=f"/mnt/{disk}/metadata", site=host)
             for n, (host, disk) in enumerate(places[:3])
         )
         for question, lost, outcome in (
@@ -121,6 +121,7 @@ class MetadataTests(SynchronousTestCase):
             ("--lose pi:/mnt/a/", ["m2"], "serves"),
             ("--lose /mnt/a", ["m0", "m2"], "stops"),
             ("--lose-rack nas", ["m0", "m1"], "stops"),
+            ("--lose-site nas", ["m0", "m1"], "stops"),
             ("--lose nas,m2", ["m0", "m1", "m2"], "lost"),
         ):
             found = metadata_loss(parse(["whatif", *question.split()]), Layout(disks, members))

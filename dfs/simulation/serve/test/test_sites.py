@@ -1,0 +1,34 @@
+"""Homes behind a VPN, each a site."""
+
+from dfs.simulation.serve import sites
+from dfs.simulation.serve.test.test_recovery import ServeCase
+from dfs.test.marks import slow
+
+
+class SiteTests(ServeCase):
+    def homes(self):
+        """Two machines share a home, and the third home joins after files were stored."""
+        self.owner.sites = iter("aabc")
+        self.owner.has_vpn = True
+        return [self.machine(1) for _ in range(4)]
+
+    @slow
+    def test_home_burns_down(self):
+        """Copies and members move to the new home, so the one with two machines may be lost."""
+        first, second, third, _ = self.homes()
+        self.do(sites.check_sites(self.owner))
+        first.cut_power()
+        second.cut_power()
+        self.wait()
+        self.assertTrue(self.do(self.owner.store(third, b"afterwards")))
+        self.assertTrue(self.do(self.owner.health(third)).can_read)
+
+    @slow
+    def test_false_promise(self):
+        """The check fails if a machine is not where it says."""
+        machines = self.homes()
+        self.do(sites.check_sites(self.owner))
+        machines[3].site = machines[2].site
+        self.assertIn(
+            "status denies it", str(self.assertRaises(AssertionError, self.do, sites.check_sites(self.owner)))
+        )
