@@ -19,7 +19,7 @@ from dfs.protocol.connecting.floor import check_upgrade
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.runtime.address import NO_PORT, parse_address
-from dfs.runtime.daemon import DaemonOptions, check_node_name, setting_flags
+from dfs.runtime.daemon import DaemonOptions, check_node_name, check_rack, setting_flags
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free, everywhere
 from dfs.runtime.options import (
@@ -71,6 +71,7 @@ class Options(DaemonOptions):
         ["advertise", "a", None, "host:port at which others reach this server; default: its address in --peers."],
         ["node-id", "n", None, "This server's name. Without --join it must be one of --peers."],
         ["peers", "p", None, "The cluster's first metadata servers, including this one: meta-1=host:port,..."],
+        ["site", None, "", "Only for a witness of `dfs serve`: its --site."],
         ["key-file", "k", None, "The cluster's key (dfs init makes one)."],
         ["config", "c", None, "A TOML file with settings."],
         *setting_flags(SETTINGS),
@@ -128,6 +129,7 @@ class Options(DaemonOptions):
             is_backed_up=bool(self["invitations"]),  # by `dfs serve`
             lowers_quorum=bool(self["invitations"]) and settings.chosen(WRITE_QUORUM) is None,  # under `dfs serve`
             advertise=str(parse_address(advertise)),
+            site=check_rack(self["site"]),
             listen=self["listen"] or everywhere(parse_address(advertise)),
             folder=os.path.abspath(data),
             cluster_key=read_key(disk, os.path.abspath(key_file)),

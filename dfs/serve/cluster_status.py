@@ -21,6 +21,7 @@ class MemberStatus:
     :ivar applied: the last log entry in its tables; 0 if it has none, or does not answer.
     :ivar is_too_old: the others refuse it because of its version.
     :ivar own_address: where it says that it listens; "" if it does not answer.
+    :ivar site: that of a witness which answers, or "".
     """
 
     name: str
@@ -31,6 +32,7 @@ class MemberStatus:
     is_too_old: bool = False
     own_address: str = ""
     has_slow_disk: bool = False
+    site: str = ""
 
 
 @frozen
@@ -110,5 +112,13 @@ def _member(listed: MetaMember, view: Status | None, is_too_old: bool) -> Member
     own = next((each for each in view.members if each.name == listed.name), listed)
     has_failed_disk = own.disk is not None and own.disk.state is DiskState.FAILED
     return MemberStatus(
-        listed.name, listed.address, True, view.applied, has_failed_disk, is_too_old, own.address, own.is_slow
+        listed.name,
+        listed.address,
+        True,
+        view.applied,
+        has_failed_disk,
+        is_too_old,
+        own.address,
+        own.is_slow,
+        view.site,
     )

@@ -80,10 +80,11 @@ class MetadataDisks:
     def _own(self) -> dict[str, Disk]:
         return {record.name: disk for disk, record in self._machine.in_use() if not record.has_chunks}
 
-    def views(self, disks: Mapping[str, DiskView], members: Members) -> dict[str, DiskView]:
+    def views(self, disks: Mapping[str, DiskView], members: Members, sites: Mapping[str, str]) -> dict[str, DiskView]:
         """The metadata disks that have a member, or may get one from this machine.
 
         :param disks: the data disks of the cluster.
+        :param sites: those of the witnesses, by member.
         """
         machine = self._machine
         found = {}
@@ -92,12 +93,13 @@ class MetadataDisks:
                 host = parse_address(machine.config.members.get(member.name, member.address)).host
                 beside = [view for view in disks.values() if view.machine == host]
                 beside = beside or [view for other, view in disks.items() if machine_of(other) == machine_of(name)]
-                found[name] = DiskView(host, member.alive) if is_witness(name) else _beside(host, beside)
+                witness = DiskView(host, member.alive, site=sites.get(member.name, ""))
+                found[name] = witness if is_witness(name) else _beside(host, beside)
 
         # Of its own metadata disks this machine knows more: first those that are absent, then those in use.
         here = _beside(machine.host, [view for view in disks.values() if view.machine == machine.host])
         if any(map(is_witness, machine.config.disks)):
-            here = DiskView(machine.host)
+            here = DiskView(machine.host, site=machine.options.site)
         for name, known in machine.absent().items():
             if name in found:
                 is_given_up = known.is_replaced or not machine.is_named(known.path)

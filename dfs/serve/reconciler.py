@@ -204,7 +204,8 @@ class Reconciler:
         self._metadata.check(status.files, sum(node.chunks for node in listed), no_vote)
         disks = self._observe_disks(members)
         data_disks = data_disk_views(listed, disks, machine.host)
-        disk_views = data_disks | self._metadata.views(data_disks, members)
+        sites = {member.name: member.site for member in status.members}
+        disk_views = data_disks | self._metadata.views(data_disks, members, sites)
         return Observation(
             host=machine.host,
             epoch=status.epoch,

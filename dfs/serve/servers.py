@@ -377,6 +377,8 @@ class Servers:
             *(() if machine.config.is_founding else ("--join",)),
             "--invitations",
         )
+        if machine.options.is_witness and machine.options.site:
+            arguments += (f"--site={machine.options.site}",)
         return Wanted(record.member, "dfs-meta", arguments, (disk.path, own), disk, peers)
 
     def _gateway(self, row: int) -> Wanted:

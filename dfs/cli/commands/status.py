@@ -256,7 +256,7 @@ def _disk_row(disk: Disk, layout: Layout, is_verbose: bool) -> dict[str, str]:
         "disk": printable(disk.path),
         "machine": layout.machine_name(disk.host) if layout.starter is Starter.SERVE else disk.address,
         "state": "silent" if disk.is_in_doubt and not disk.has_reported else disk.state.name.lower(),
-        "rack": printable(disk.rack),
+        "site" if layout.starter is Starter.SERVE else "rack": printable(disk.rack),
         "used": format_size(disk.used) if is_known else "-",
         "free": format_size(disk.free) if is_known else "-",
         "chunks": str(disk.chunks) if is_known else "-",

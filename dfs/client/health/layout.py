@@ -192,8 +192,9 @@ class Layout:
 
     @property
     def sites(self) -> set[str]:
-        """The sites of the disks that are not lost, and of the members.  "" stands for machines that name none."""
-        return {disk.site for disk in self.disks if not disk.is_lost} | {member.site for member in self.members}
+        """The sites of the disks that are not lost, and of the members that are up.  "" stands for none."""
+        of_disks = {disk.site for disk in self.disks if not disk.is_lost}
+        return of_disks | {member.site for member in self.members if member.is_up}
 
     @property
     def witnesses(self) -> list[Member]:
@@ -421,6 +422,7 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
         members.append(evolve(member, is_stopped=each.is_stopped and view is None))
 
     sites = {disk.host: disk.site for disk in sorted(disks, key=lambda disk: not disk.is_down)}  # the living ones last
+    sites |= {member.host: view.site for member in members if (view := answered.get(member.name)) and view.site}
     members = [evolve(member, site=sites.get(member.host, "")) for member in members]
 
     gateway_hosts = frozenset(host_of(each.name).strip("[]") for each in best.gateways if not each.is_silent)

@@ -15,10 +15,11 @@ from dfs.client.health.words import spelled
 from dfs.protocol.redundancy import Scheme, losses_survived, machines_survived
 
 
-def site_survival(facts: Facts, voters: Collection[Member]) -> SiteSurvival | None:
+def site_survival(facts: Facts, voters: Collection[Member], needed: int) -> SiteSurvival | None:
     """Count the lost sites that are survived.  None without several sites, or if the leader has not counted by site.
 
     :param voters: the voting members that can be counted on.
+    :param needed: how many disks an upload needs after a loss.
     """
     layout = facts.layout
     if layout.starter is not Starter.SERVE or len(layout.sites) < 2 or facts.census is None:
@@ -34,7 +35,7 @@ def site_survival(facts: Facts, voters: Collection[Member]) -> SiteSurvival | No
         files = min((each or 0 for each in counted), default=_of_scheme(facts.scheme, working))
 
     writable = [disk for disk in working if disk.free]
-    uploads = _leaving(writable, facts.write_quorum) if len(writable) >= facts.write_quorum else files
+    uploads = _leaving(writable, needed) if len(writable) >= facts.write_quorum else files
     majority = sum(member.is_voter for member in layout.members) // 2 + 1
     return SiteSurvival(files, _leaving(voters, 1), min(files, uploads, _leaving(voters, majority)))
 

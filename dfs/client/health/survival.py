@@ -72,7 +72,7 @@ def survival(facts: Facts) -> Survival | None:
     uploads = _leaving(writable, needed) if len(writable) >= facts.write_quorum else files
     majority = sum(member.is_voter for member in layout.members) // 2 + 1
     without_pause = files & uploads & _leaving(_voters(layout), majority)
-    return Survival(files, of_names(layout), without_pause, site_survival(facts, _voters(layout)))
+    return Survival(files, of_names(layout), without_pause, site_survival(facts, _voters(layout), needed))
 
 
 def of_scheme(scheme: Scheme, layout: Layout) -> Losses:

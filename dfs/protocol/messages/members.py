@@ -8,7 +8,16 @@ from typing import Annotated
 from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
-from dfs.protocol.levels import DISK_STATS_LEVEL, LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL, REBOOT_LEVEL, SLOW_DISK_LEVEL
+from dfs.protocol.levels import (
+    DISK_STATS_LEVEL,
+    LEVEL_5,
+    LEVEL_6,
+    LEVEL_7,
+    OUTAGE_LEVEL,
+    REBOOT_LEVEL,
+    SITE_LEVEL,
+    SLOW_DISK_LEVEL,
+)
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, MessageText
 from dfs.protocol.messages.health import DiskInfo, DiskStats, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
@@ -199,7 +208,8 @@ class ChunkServerInfo:
 class Status:
     """The cluster's status, as one metadata node sees it.  ``leader`` is a node name or None; ``applied`` and
     ``version`` are its own.  ``alarms`` has the sentences of ``typed_alarms``, for clients of earlier releases.
-    ``outages`` are what machines have lately reported to a node that knows no leader.
+    ``outages`` are what machines have lately reported to a node that knows no leader.  ``site`` is its own if it
+    is a witness, which has no chunk server to tell it.
     """
 
     cluster_id: Bytes16
@@ -222,3 +232,4 @@ class Status:
     labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_CHUNK_SERVERS), Since(LEVEL_6)] = ()
     version: Annotated[ProgramVersion, Since(LEVEL_6)] = ""
     outages: Annotated[tuple[ServeOutage, ...], AtMost(MAX_OUTAGES), Since(OUTAGE_LEVEL)] = ()
+    site: Annotated[NodeName, Since(SITE_LEVEL)] = ""

@@ -7,7 +7,14 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import FAILED_START_LEVEL, LEVEL_6, LEVEL_7, LEVEL_9, SUPERSEDED_LEVEL, UNSAFE_LEVEL
+from dfs.protocol.levels import (
+    FAILED_START_LEVEL,
+    LEVEL_6,
+    LEVEL_7,
+    SITE_LEVEL,
+    SUPERSEDED_LEVEL,
+    UNSAFE_LEVEL,
+)
 from dfs.protocol.limits import MessageText
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.redundancy import Scheme
@@ -194,7 +201,7 @@ class ChunkGroup:
     machines: U8
     chunks: U64
     bytes: U64
-    sites: Annotated[U8 | None, Since(LEVEL_9)] = None
+    sites: Annotated[U8 | None, Since(SITE_LEVEL)] = None
 
 
 @record

@@ -169,6 +169,7 @@ def _member(
         peers=parse_peers(flags["peers"], founding="join" not in flags),
         join="join" in flags,
         invitations="invitations" in flags,
+        site=flags.get("site", ""),
         advertise=flags["advertise"],
         listen=f"tcp:{PORT}",
         folder=folder,

@@ -151,11 +151,11 @@ def with_sites(mix: Mix, dice: Dice) -> Mix:
     """Put the machines of some ordinary plans into homes behind a VPN.
 
     Of three machines two may share a home.  Then a fourth one may make a third home, to which a copy of each chunk and
-    a member have to move.
+    a member have to move.  A small machine cannot take a copy of everything, so its plan stays as it is.
     """
-    if len(mix.disks) < 2 or mix.small_drives or 0 in mix.disks or not dice.chance(0.6):
+    if len(mix.disks) < 2 or mix.small_drives or not dice.chance(0.6):
         return mix
-    sites = dice.pick(["abcd", "aabc", "aabc", "abab", ""])
+    sites = dice.pick(["abcd", "abab"] if 0 in mix.disks else ["abcd", "aabc", "aabc", "abab", ""])
     disks = (*mix.disks, 1) if sites == "aabc" and len(mix.disks) == 3 else mix.disks
     return evolve(mix, disks=disks, sites=tuple(sites), has_vpn=dice.chance(0.8))
 

@@ -19,13 +19,14 @@ async def check_sites(owner: Owner) -> None:
     disks = Counter(machine.site for machine in owner.machines for _ in machine.data_paths)
     if len(disks) < 2:
         return
-    promised = await _await_promise(owner, [*disks.values()])
+    sites = sorted({machine.site for machine in owner.machines})
+    promised = await _await_promise(owner, [*disks.values()], len(sites))
 
     async with owner.client() as client:
         listed = {info.file_id async for info in client.list("")}
     files = [file for file in owner.ledger.files.values() if file.file_id in listed]
 
-    for site in disks:
+    for site in sites:
         left = [machine for machine in owner.machines if machine.site != site]
         pieces = owner.ledger.holdings(drive for machine in left for drive in machine.drives.values()).replicas
         has_files = all(gives_file(pieces, file) for file in files)
@@ -40,10 +41,11 @@ def _members_on(machines: list[ServedMachine]) -> int:
     return sum(len(machine.launcher.members()) for machine in machines)
 
 
-async def _await_promise(owner: Owner, disks: list[int]) -> SiteSurvival:
+async def _await_promise(owner: Owner, disks: list[int], sites: int) -> SiteSurvival:
     """Return what status says of the sites, once copies and members have moved to them.
 
-    :param disks: how many each site has.
+    :param disks: how many each site has that stores files.
+    :param sites: how many there are, with that of a witness.
     """
     end = owner.world.clock.now + REST_TIMEOUT
     while True:
@@ -51,7 +53,7 @@ async def _await_promise(owner: Owner, disks: list[int]) -> SiteSurvival:
         promised = health.survives.sites if health and health.survives and not health.counted_ago else None
         if promised and health and health.room:
             files = min(1, machines_survived(health.room.scheme, disks))
-            service = files if len(disks) >= VOTERS else 0
+            service = files if sites >= VOTERS else 0
             if promised.files >= files and promised.without_pause >= service:
                 return promised
         assert owner.world.clock.now < end, f"the cluster does not spread over its sites: {promised}"

@@ -33,7 +33,9 @@ def roster_of(*round_trips, sites=""):
 
 
 def primaries(roster, writer, length):
-    allocation = Allocation(roster, lambda number: roster.view(number, NodeState.ALIVE), Random(1).random, lambda copies: 2)
+    allocation = Allocation(
+        roster, lambda number: roster.view(number, NodeState.ALIVE), Random(1).random, lambda copies: 2
+    )
     return {allocation.reserve(writer).chunk(0, 3, length)[0] for _ in range(30)}
 
 

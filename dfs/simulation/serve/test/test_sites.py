@@ -24,6 +24,19 @@ class SiteTests(ServeCase):
         self.assertTrue(self.do(self.owner.health(third)).can_read)
 
     @slow
+    def test_witness(self):
+        """It keeps two homes serving only if it stands at a third site."""
+        self.owner.sites = iter("aba")
+        self.machine(1)
+        self.machine(1)
+        witness = self.machine(0)
+        for site, survived in (("a", 0), ("c", 1)):
+            witness.site = site
+            witness.start()
+            self.wait()
+            self.assertEqual(self.do(self.owner.health()).survives.sites.without_pause, survived)
+
+    @slow
     def test_false_promise(self):
         """The check fails if a machine is not where it says."""
         machines = self.homes()
