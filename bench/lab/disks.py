@@ -41,7 +41,12 @@ class LoopDisk:
         self.path.mkdir()
         kind, *options = kind.split()
         self._size = size
-        self._mkfs = (f"mkfs.{kind}", "-q", *options, *(EXT4_OPTIONS if kind == "ext4" else ()))
+        self._mkfs = (
+            f"mkfs.{kind}",
+            *(() if kind == "exfat" else ("-q",)),
+            *options,
+            *(EXT4_OPTIONS if kind == "ext4" else ()),
+        )
         try:
             self._format()
             self._attach()
@@ -176,7 +181,7 @@ class ExfatDisk(LoopDisk):
 
     def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE) -> None:
         if not shutil.which("mount.exfat-fuse"):
-            raise NotPermitted("exFAT needs the packages exfat-fuse and exfatprogs")
+            raise NotPermitted("a loop device needs root, and for exFAT the package exfat-fuse")
         super().__init__(folder, name, cleanup, size, "exfat -c 128K")
 
     def mount(self) -> None:

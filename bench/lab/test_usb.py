@@ -46,7 +46,7 @@ class UsbCase(ServeCase):
         return self.dfs("mirror", "add", "usb", *words)
 
     def wait_for(self, words):
-        self.until(lambda: words in self.dfs("mirror", "list").stdout.decode(), f"a status with {words!r}", 120)
+        self.until(lambda: words in self.dfs("mirror", "list"), f"a status with {words!r}", 120)
 
     def wait_until_safe(self):
         def is_safe():
@@ -59,7 +59,7 @@ class UsbCase(ServeCase):
         contents = {name: name.encode() * (name != "empty") for name in ODD_NAMES}
         self.store(contents | {"replaced": b"old", "deleted": b"deleted"})
         self.dfs("put", str(self.source / "Readme.txt"), "photos/Readme.txt/below")
-        self.dfs("user", "add", "anna")
+        self.dfs("user", "add", "anna", "--allow", "photos/:read")
         self.add("--limit", "20MB", *flags)
         self.wait_until_safe()
 
@@ -86,7 +86,7 @@ class UsbCase(ServeCase):
         self.dfs("mirror", "restore", str(self.usb.path), "--all", "--backup-key", self.key)
         self.dfs("sync", "dfs:photos", "back")
         self.assertTrue(files_in(Path(self.folder, "back")) == files_in(self.source))
-        self.assertIn(b"anna", self.dfs("user", "list").stdout)
+        self.assertIn("anna", self.dfs("user", "list"))
 
 
 class DrillTests(UsbCase):

@@ -107,5 +107,8 @@ class UsbSocket:
     def mount_of(self, path: str) -> Mount:
         return Mount(MOUNT_POINT if self.disk and is_within(path, MOUNT_POINT) else "/", kind="ext4")
 
+    def rightful_writer(self, path: str) -> str:
+        return ""
+
     def lacks_its_disk(self, path: str) -> bool:
         return self.disk is None and is_within(path, MOUNT_POINT)

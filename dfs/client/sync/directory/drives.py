@@ -8,6 +8,7 @@ directory stays with its file system.  So every path of a store begins with ``/p
 from __future__ import annotations
 
 import os
+import pwd
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -39,6 +40,9 @@ class Drives(Protocol):
     def lacks_its_disk(self, path: str) -> bool:
         """Whether a path lies in a mount point on which nothing is mounted, as far as that can be told."""
 
+    def rightful_writer(self, path: str) -> str:
+        """The owner of a file, if this process is root and the owner is not.  Otherwise the name is empty."""
+
 
 class RealDrives:
     """The file systems that the kernel has mounted."""
@@ -53,7 +57,27 @@ class RealDrives:
             return mount_of(read_mount_table(), os.path.realpath(path))
 
     def lacks_its_disk(self, path: str) -> bool:
-        return is_unmounted(os.path.realpath(path), self.mount_of(path).point, listed_in_fstab())
+        mount = self.mount_of(path)
+        return mount.kind == "autofs" or is_unmounted(os.path.realpath(path), mount.point, listed_in_fstab())
+
+    def rightful_writer(self, path: str) -> str:
+        with translated(path):
+            owner = os.stat(path).st_uid
+        return _user_name(owner) if owner and not os.geteuid() else ""
+
+
+def _user_name(number: int) -> str:
+    try:
+        return pwd.getpwuid(number).pw_name
+    except KeyError:
+        return f"'#{number}'"
+
+
+def rights_hint(path: str) -> str:
+    """The advice for a directory that this process may not use."""
+    user = _user_name(os.geteuid())
+    give = f"`sudo chown -R {user} {path}`, or on exFAT the mount option uid={user}"
+    return f"run the command as the folder's owner, or give the folder to {user} with {give}"
 
 
 def is_unmounted(path: str, mount_point: str, expected: set[str]) -> bool:

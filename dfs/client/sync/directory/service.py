@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from dfs.client.errors import ChunkUnreadable, DFSError, Unavailable
 from dfs.client.sync.bucket import Full, Refused, Service
 from dfs.client.sync.directory import names, volume
-from dfs.client.sync.directory.drives import Drives
+from dfs.client.sync.directory.drives import Drives, rights_hint
 from dfs.client.sync.directory.operations import DAMAGED, Operations, Session, Unreadable
 from dfs.client.sync.directory.store import BAD_NAME, Batch, Store
 from dfs.client.sync.directory.uploads import Uploads
@@ -222,6 +222,9 @@ class DirectoryService(Service):
                 raise Unavailable(f"{self.url} is on another disk than before", "run the same command again")
             self._mark = mark
             if self._writes:
+                if owner := self._drives.rightful_writer(f"{held.path}/{names.MARK}"):
+                    message = f"{self.url} belongs to {owner}, who could not read what root writes there"
+                    raise CommandFailed(message, f"run the command with `sudo -u {owner}`")
                 holding.callback(held.disk.lock(f"{held.path}/{names.LOCK}").release)
             store = Store(held, self._runtime.wall_time, self._writes)
             self._session = Session(store, Uploads(store))
@@ -262,14 +265,16 @@ class DirectoryService(Service):
 
         self._end_session(error)  # after a failed write, what is cached may not be on the disk
         if isinstance(error, ReadOnly):
-            hint = "repair the file system, and mount it writable" if error.errno == errno.EROFS else volume.NO_RIGHT
+            hint = (
+                "repair the file system, and mount it writable" if error.errno == errno.EROFS else rights_hint(self.url)
+            )
             return Unavailable(f"dfs may not use {self.url}: {error.reason}", hint)
         try:
             with volume.holding(self._drives, self.url) as held:
                 volume.read_mark(held, self.url)
-        except NotFound:
-            return self._absence()
-        except (DiskError, CommandFailed):
+        except (DiskError, CommandFailed) as failure:
+            if isinstance(absence := self._absence(), Unplugged) or isinstance(failure, NotFound):
+                return absence
             message = f"the disk of {self.url} was pulled or has failed ({error.reason}); unmount it and mount it again"
             return DiskAway(message)
         if isinstance(error, Unreadable):

@@ -313,12 +313,14 @@ class Store:
             self.tree.forget()
 
     def _expire_below(self, day_path: str, path: str, day: str) -> None:
-        """Remove one directory of a day, the deepest first.  The directory goes last, so a torn run is repeated."""
+        """Remove one file or directory of a day.  A directory goes after its lines, so a torn run is repeated."""
+        try:
+            return self._disk.unlink(day_path + path)  # so a link is removed, and never followed
+        except DiskError as error:
+            if error.errno != errno.EISDIR:
+                raise
         for name in self._disk.list_folder(day_path + path):
-            if self._disk.stat(f"{day_path}{path}/{name}").is_folder:
-                self._expire_below(day_path, f"{path}/{name}", day)
-            else:
-                self._disk.unlink(f"{day_path}{path}/{name}")
+            self._expire_below(day_path, f"{path}/{name}", day)
         with suppress(NotFound, DiskFull):  # lines without files do no harm, and go with those of a later day
             self._compact(self.tree.at(path), day)
         self._disk.remove_tree(day_path + path)

@@ -15,15 +15,13 @@ from attrs import asdict, frozen
 
 from dfs.client.errors import Unavailable
 from dfs.client.sync.directory import names
-from dfs.client.sync.directory.drives import Drives, Held
+from dfs.client.sync.directory.drives import Drives, Held, rights_hint
 from dfs.disk.errors import DiskError, NotFound, ReadOnly
 from dfs.runtime.errors import CommandFailed
 
 FORMAT = 1
 DEFAULT_KEEP = 30 * 86_400
 MAX_MARK = 4096
-
-NO_RIGHT = "give it to the user that runs dfs: with `chown`, or on exFAT with the mount option uid=USER"
 
 
 class DiskAway(Unavailable):
@@ -119,7 +117,7 @@ def prepare(drives: Drives, path: str, mark: Mark | None) -> bool:
             with holding(drives, path) as held:
                 _try_to_write(held)
     except ReadOnly as error:
-        raise CommandFailed(f"dfs may not write to {path}: {error.reason}", NO_RIGHT) from error
+        raise CommandFailed(f"dfs may not write to {path}: {error.reason}", rights_hint(path)) from error
     except NotFound as error:
         raise CommandFailed(f"there is no folder {path}", "mount the disk, or check the path") from error
     except DiskError as error:

@@ -113,6 +113,7 @@ class Runner:
                 if isinstance(error, DiskAway):
                     await removable.wait_for_disk(self._setup, self._options.target, MAX_REST)
                     self._pace.end_period()  # whoever has plugged it in waits for the round
+                    self._backoff = 0.0 if isinstance(error, Unplugged) else self._backoff
             self._backoff = min(max(2 * self._backoff, 1.0), MAX_BACKOFF)
             await pause(self._reactor, self._backoff)
 
