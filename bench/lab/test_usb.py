@@ -107,9 +107,11 @@ class DrillTests(UsbCase):
 
 class FullTests(UsbCase):
     def test_full(self):
-        """A full disk is told with advice, keeps its copy, and gets the rest once it has room."""
+        """The cluster's own disk is refused.  A full one is told of, keeps its copy, and gets the rest later."""
         self.plug(LoopDisk, 64 << 20)
         self.store({"a": b"old"})
+        words = ["mirror", "add", "usb", "photos", "--dir", self.dir, "--to", f"{self.dir}/backup"]
+        self.assertIn(b"where the cluster keeps its own data", self.run_dfs(*words).stderr)
         self.add()
         self.wait_until_safe()
         filler = self.usb.fill()

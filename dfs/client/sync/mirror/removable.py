@@ -6,6 +6,7 @@ unplugged.  dfs.client.sync.directory stores the files.
 
 from __future__ import annotations
 
+import posixpath
 from contextlib import suppress
 
 from dfs.client.base import BaseClient
@@ -20,6 +21,7 @@ from dfs.protocol.errors import UnknownRequest, VersionMismatch
 from dfs.protocol.messages import DiskInfo, Mirror, RemovableState
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed
+from dfs.runtime.local_cluster import DISK_FILE
 
 
 async def prepare(setup: Setup, client: BaseClient, path: str, is_trial: bool = False) -> tuple[bool, str]:
@@ -44,14 +46,29 @@ def _device_of(drives: Drives, path: str) -> int | None:
         return None
 
 
+def _served_folder(drives: Drives, folder: str) -> str:
+    """The disk of `dfs serve` that a server's folder lies in, or else that folder."""
+    parent = posixpath.dirname(folder)
+    with suppress(DiskError), holding(drives, parent) as held:
+        if held.disk.exists(f"{held.path}/{DISK_FILE}"):
+            return parent
+    return folder
+
+
 def _objection(drives: Drives, path: str, disks: list[DiskInfo]) -> str:
     """Say why a folder is a poor backup, or return "".  Raises CommandFailed if it belongs to a server.  Blocks."""
     device = _device_of(drives, path)
     if device is None:
-        device = _device_of(drives, path.rpartition("/")[0] or "/")
-    shared = [each.folder for each in disks if each.device == device == _device_of(drives, each.folder)]
+        device = _device_of(drives, posixpath.dirname(path))
+    shared = [
+        _served_folder(drives, each.folder)
+        for each in disks
+        if each.device == device == _device_of(drives, each.folder)
+    ]
     if inside := next((each for each in shared if is_within(path, each)), ""):
-        raise CommandFailed(f"{path} lies in the folder of a server, {inside}", "choose a folder on another disk")
+        raise CommandFailed(
+            f"{path} lies in {inside}, where the cluster keeps its own data", "choose a folder on another disk"
+        )
     if shared:
         return f"{path} is on the same disk as {shared[0]}, so both are lost together. Choose a folder on another disk."
 

@@ -3,6 +3,7 @@
 from base64 import b64encode
 from io import BytesIO
 from itertools import count
+from pathlib import Path
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -10,10 +11,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.errors import ChunkUnreadable, FileNotFound
 from dfs.client.sync.bucket import md5_of
 from dfs.client.sync.directory import index, names, tree
-from dfs.client.sync.directory.drives import Held, is_unmounted
+from dfs.client.sync.directory.drives import Held, RealDrives, is_unmounted
 from dfs.client.sync.directory.operations import Operations, Session
 from dfs.client.sync.directory.store import Store
 from dfs.client.sync.directory.uploads import Uploads
+from dfs.client.sync.directory.volume import holding
 from dfs.disk.errors import DiskFull
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 from dfs.test.marks import slow
@@ -128,6 +130,20 @@ class NameTests(StoreCase):
         ]  # fmt: skip
         for path, mount_point, expected in cases:
             self.assertEqual(is_unmounted(path, mount_point, {"/srv/usb"}), expected, path)
+
+
+class HoldTests(SynchronousTestCase):
+    def test_replaced_by_mount_point(self):
+        """A write after the disk has left its path still goes to that disk, and not into what is there now."""
+        path = Path(self.mktemp()).absolute()
+        path.mkdir()
+        with holding(RealDrives(), str(path)) as held:
+            store = Store(held, lambda: 1e9, writes=True)
+            detached = path.rename(path.with_name("detached"))
+            path.mkdir()
+            store.put("a/b", b"1", "", {}, 0)
+            store.commit(store.batch)
+        self.assertEqual((list(path.iterdir()), (detached / "a/b").read_bytes()), ([], b"1"))
 
 
 class PullTests(StoreCase):
