@@ -30,6 +30,8 @@ class SlowDiskTests(slow_disks.SlowDisksCase):
 
         self.until(is_avoided, "the slow disk", 120)
         self.assertTrue(self.document("put", "-", "slow/file", data=b"content")["degraded"])
+        for disk in self.spinning:
+            disk.set()
         self.until(lambda: len(self.document("stat", "slow/file")["chunks"][0]["replicas"]) == 3, "the third copy", 120)
 
     def test_flushes(self) -> None:
