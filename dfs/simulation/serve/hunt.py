@@ -47,7 +47,8 @@ PAUSES = (0.05, 0.5, 3.0, 3.0, 5.0, 1.5 * DEAD_AFTER)
 LENGTHS = (100, 100, 70_000)
 SLOW_LENGTH = 2 * MIN_CHUNK_SIZE + 100
 MAX_MEMBER_NAMES = 12
-MIRROR_CHANCE = 0.25
+MIRROR_CHANCE = 0.15
+MIRROR_CHANCE_OF_MACHINES = 0.6  # few seeds have several, and only those can have a takeover
 
 
 class Hunt:
@@ -101,7 +102,8 @@ class Hunt:
         self.world.note(f"mix: {mix}")
         try:
             await self._begin(mix, dice)
-            if has_mirror := is_ordinary and Dice(self.world.random("mirror")).chance(MIRROR_CHANCE):
+            chance = MIRROR_CHANCE if len(mix.disks) == 1 else MIRROR_CHANCE_OF_MACHINES
+            if has_mirror := is_ordinary and Dice(self.world.random("mirror")).chance(chance):
                 self.events["a target is stored"] += 1
                 await mirrors.store_target(self.owner)
             for step in range(STEPS):
