@@ -162,6 +162,6 @@ def _trimmed(leader: Leader, node: int, result: JobResult) -> None:
     if trim is not None:
         leader.activity.add(EventKind.TRIMMED, node, trim.copies.length, "surplus")
         leader.wake(PeriodicJob.TRIMS)
-        if trim.copies.coded:  # a surplus replica hides that its siblings are crowded, and may have misled the choice
-            for index in (trim.copies.index, *trim.copies.siblings):
-                leader.repair_planner.short(trim.copies.file_id, index)
+        # A surplus replica hides that the other copies or shards are crowded, and may have misled the choice.
+        for index in (trim.copies.index, *trim.copies.siblings):
+            leader.repair_planner.short(trim.copies.file_id, index)
