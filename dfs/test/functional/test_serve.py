@@ -136,6 +136,10 @@ class MoreTests(TrafficCase):
         self.assertEqual(self.run_dfs("ls", "traffic/", **anna_home).returncode, 0)
         self.assertEqual(self.run_dfs("status", **watcher_home).returncode, 0)
 
+        for flags, state in ((("--for", "1m"), "maintenance"), (("--off",), "alive")):
+            nodes = self.document("node", "maintenance", "m3", *flags)["nodes"]
+            self.assertEqual([(node["name"], node["state"]) for node in nodes], [("m3-1", state), ("m3-2", state)])
+
         self.power_off(first)
         self.assert_whole(traffic, 2)
         for home in (anna_home, watcher_home):  # each login has followed the members

@@ -217,6 +217,26 @@ class MaintenanceTests(StandingCase):
         self.bench.node("chunk-1")
         self.assertEqual(self.standing(1), Standing.MAINTENANCE)
 
+    def test_stopped_machine(self) -> None:
+        """Its maintenance ends with its return.  If the time is over first, it is dead at once."""
+        for end, standing in (
+            (commands.NodeReturned(1), Standing.ALIVE),
+            (commands.EndMaintenance(1, True), Standing.DEAD),
+        ):
+            self.bench.do(commands.BeginMaintenance(1, self.bench.time_ms + 60_000, is_awaited=True))
+            self.assertEqual(self.bench.do(commands.NodeDied(1)).count, 0)
+            self.pass_time(65_000)
+            self.bench.do(end)
+            self.assertEqual(self.standing(1), standing)
+
+    def test_silent_machine(self) -> None:
+        """The wait for it can be changed while it lasts, and a drain ends it."""
+        longer = commands.BeginMaintenance(1, self.bench.time_ms + 120_000)
+        self.bench.do(commands.NodeDied(1, awaited_until_ms=self.bench.time_ms + 60_000))
+        self.assertEqual((self.bench.do(longer).count, self.standing(1)), (1, Standing.DEAD))
+        self.bench.do(commands.DrainNode(1))
+        self.assertRaises(BadRequest, self.bench.do, longer)
+
 
 class RemovalTests(StandingCase):
     def test_only_what_is_out(self) -> None:
