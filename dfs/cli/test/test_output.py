@@ -326,7 +326,7 @@ class StatusTests(SynchronousTestCase):
         )
         server = {"name": "chunk-1", "address": "h:9", "state": "suspect", "rack": "r", "used": 1, "free": 2}
         more = {"quarantined_bytes": 5, "scrub": {"done": 6, "total": 7}, "disk": None, "label": None}
-        more["version"] = None
+        more["version"] = more["repair_in"] = None
         self.assertEqual(document["chunk_servers"], [{**server, "chunks": 3, "quarantined": 4, **more}])
         self.assertEqual((document["files"], document["bytes"]), (5, 6))
         self.assertEqual(document["debt"], {"chunks": 7, "bytes": 8, "single_copy": 9})

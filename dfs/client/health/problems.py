@@ -109,10 +109,6 @@ class _Finder:
             self._take(member.name, *OF_A_MEMBER, *OF_A_START)
         self._silent = [member for member in self._silent if member not in members]
 
-    def _take_gateways(self, host: str) -> None:
-        for name in [name for kind, name in self._alarms if kind is Kind.GATEWAY and host_of(name) == host]:
-            self._take(name, Kind.GATEWAY)
-
     def _is_too_old(self, server: Disk | Member) -> bool:
         return server.name in self._too_old
 
