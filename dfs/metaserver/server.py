@@ -410,7 +410,7 @@ class MetaServer(Service):
         """The reason why another member had better lead, or "" if there is none."""
         if is_witness(disk_of(services.config.node)):
             return "it is a witness"
-        if is_own_disk_slow(services):
+        if is_own_disk_slow(self._own_disk, services.roster, services.seconds()):
             return "its disk is slow"
         return ""
 

@@ -12,8 +12,9 @@ from attrs import define
 
 from dfs.disk.probe import DiskState
 from dfs.disk.speed import LONG_SYNC
+from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.cluster.roster import Roster
-from dfs.metaserver.services import Services
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk
@@ -145,25 +146,25 @@ def sync_times(roster: Roster, now: float) -> dict[int, float]:
     }
 
 
-def is_own_disk_slow(services: Services) -> bool:
+def is_own_disk_slow(own_disk: OwnDisk, roster: Roster, now: float) -> bool:
     """Whether this metadata server's disk stands out beside the chunk servers' disks.
 
     The member may share its disk with one of them, so the longest of their times is left out.
     """
-    sync_time = services.own_disk.sync_time()
+    sync_time = own_disk.sync_time()
     if sync_time < LONG_SYNC:
         return False
-    times = sync_times(services.roster, services.seconds())
+    times = sync_times(roster, now)
     return stands_out(sync_time, usual_time(sorted(times.values()), math.inf))
 
 
-def review_disks(disks: SlowDisks, services: Services) -> None:
-    """Update the set of slow disks that uploads and reads avoid, and the alarms about them."""
-    roster = services.roster
-    member = services.config.node
-    now = services.seconds()
+def review_disks(disks: SlowDisks, roster: Roster, alarms: Alarms, member: str, own_disk: OwnDisk, now: float) -> None:
+    """Update the set of slow disks that uploads and reads avoid, and the alarms about them.
+
+    :param member: the name of this metadata server.
+    """
     times = sync_times(roster, now)
-    if is_metadata_disk(disk_of(member)) and (own := services.own_disk.sync_time()):
+    if is_metadata_disk(disk_of(member)) and (own := own_disk.sync_time()):
         times[OWN_DISK] = own
     disks.review(times, {number for number in times if (entry := roster.entry(number)) and entry.is_busy}, now)
     slow = disks.slow - {OWN_DISK}
@@ -177,4 +178,4 @@ def review_disks(disks: SlowDisks, services: Services) -> None:
             f"it takes {format_sync_time(own)} to sync a write, and the other disks take {format_sync_time(usual)}"
         )
         messages[name] = f"the disk of {name} is slow: {figures}"
-    services.alarms.replace(ProblemKind.SLOW_DISK, messages)
+    alarms.replace(ProblemKind.SLOW_DISK, messages)

@@ -140,7 +140,10 @@ class StatusRequests:
         self._expire_outages(raft)
         self._gateways()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
-        review_disks(self._slow_disks, self._services)
+        services = self._services
+        review_disks(
+            self._slow_disks, services.roster, services.alarms, raft.node, services.own_disk, services.seconds()
+        )
         self._refresh()
         self.on_tick()
 
@@ -289,7 +292,8 @@ class StatusRequests:
         belong = sorted((*raft.members, *raft.learners)) or list(known)
         leader = self._leader()
         disks = {**(leader.disk_space.disks if leader is not None else {}), raft.node: self._services.own_disk.info}
-        slow = raft.node if is_own_disk_slow(self._services) else None
+        is_slow = is_own_disk_slow(self._services.own_disk, self._services.roster, self._services.seconds())
+        slow = raft.node if is_slow else None
         return tuple(
             MetaMember(name, known.get(name, ""), disks.get(name), name in self._expected, name == slow)
             for name in belong
