@@ -28,8 +28,8 @@ import hashlib
 import hmac
 import struct
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Mapping
-from io import BytesIO
+from collections.abc import Iterator, Mapping
+from itertools import pairwise
 
 from attrs import frozen
 
@@ -117,16 +117,23 @@ class Encrypted:
         start = chunks.start * age.CHUNK
         return start, min(chunks.stop * age.CHUNK, self.payload.size) - start
 
-    def make(self, offset: int, length: int, plain: bytes) -> bytes:
-        """Make a range of the object from the bytes that :meth:`source_of` names."""
+    def steps(self, offset: int, length: int, step: int) -> Iterator[tuple[int, int]]:
+        """Split a range of the object where the file's offset is a multiple of ``step``, which is one of age.CHUNK.
+        Yields the offset and the length of each piece.
+        """
+        stride = step // age.CHUNK * age.SEALED_CHUNK
+        first = len(self.head) + (max(0, offset - len(self.head)) // stride + 1) * stride
+        for start, end in pairwise((offset, *range(first, offset + length, stride), offset + length)):
+            yield start, end - start
+
+    def make(self, offset: int, length: int, plain: bytes) -> Iterator[bytes]:
+        """Make a range of the object, in pieces, from the bytes that :meth:`source_of` names."""
         chunks = self._chunks(offset, length)
-        made = BytesIO()  # a list of pieces would double the memory
-        made.write(self.head[offset : offset + length])
+        yield self.head[offset : offset + length]
         start = len(self.head) + chunks.start * age.SEALED_CHUNK
         for piece in self.payload.encrypt(chunks.start, plain) if chunks else ():
-            made.write(piece[max(0, offset - start) : offset + length - start])
+            yield piece[max(0, offset - start) : offset + length - start]
             start += len(piece)
-        return made.getvalue()
 
 
 @frozen
@@ -142,10 +149,14 @@ class Encryption:
         return object_key.removeprefix(self.top)
 
     def fingerprint(self, place: str, info: FileInfo) -> bytes:
-        """A MAC of all that is encrypted for a file.  Without the key, no guess can be checked against it."""
-        return self.key.mac(
-            "fingerprint", place.encode(), info.digest, info.size.to_bytes(8), _record_of(info).encode()
-        )
+        """A MAC of all that is encrypted for a file.  Without the key, no guess can be checked against it.
+
+        The digest alone does not decide the bytes: it may be made of XXH3 hashes, for which a writer can find
+        collisions.  But the cluster never gives one id to other bytes.
+        """
+        file_id = info.origin or info.file_id
+        contents = file_id.to_bytes(8), info.digest, info.size.to_bytes(8)
+        return self.key.mac("fingerprint", place.encode(), *contents, _record_of(info).encode())
 
     def encrypt(self, place: str, info: FileInfo, seed: bytes) -> Encrypted:
         """Prepare the object of a file.  The same file and random ``seed`` give the same object."""

@@ -10,6 +10,7 @@ import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
+from io import BytesIO
 from typing import TypeVar
 
 from attrs import evolve, frozen
@@ -34,7 +35,7 @@ from dfs.client.sync.bucket import (
 from dfs.client.sync.encryption import SEALED, Encrypted, Encryption
 from dfs.client.sync.long_files import Paused
 from dfs.client.sync.open_uploads import Note, OpenUploads, Part
-from dfs.client.sync.route import MAX_SMALL_FILE, FlatRoute
+from dfs.client.sync.route import MAX_SMALL_FILE, READ_LENGTH, FlatRoute
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.security.mirror_keys import SEED_LENGTH
 from dfs.runtime.concurrency import gather
@@ -144,9 +145,14 @@ class Sender:
     async def _read(self, body: _Body, offset: int, length: int) -> bytes:
         if body.encrypted is None:
             return await self.route.read(body.file, offset, length)
-        plain = await self.route.read(body.file, *body.encrypted.source_of(offset, length))
-        content: bytes = await self.route.runtime.threads.run(body.encrypted.make, offset, length, plain)
-        return content
+
+        # In steps, and into a buffer that need not grow.  Else a part would take three times its size for a moment.
+        made = BytesIO(bytes(length))
+        for step in body.encrypted.steps(offset, length, READ_LENGTH):
+            plain = await self.route.read(body.file, *body.encrypted.source_of(*step))
+            await self.route.runtime.threads.run(made.writelines, body.encrypted.make(*step, plain))
+            del plain  # before the next is read
+        return made.getvalue()
 
     async def _send_whole(self, path: str, body: _Body) -> None:
         async with self._held(body, 0, body.size) as data:
@@ -163,8 +169,9 @@ class Sender:
         return f"{(await self.route.client.status()).cluster_id.hex()}:{self.route.prefix}"
 
     async def _send_parts(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
-        wanted = Note(await self._source(), file.info.name, path, self._fingerprint(file.info), seed=self._new_seed())
-        resumed = await self._resume(wanted)
+        seed = self._new_seed()
+        wanted = Note(await self._source(), file.info.name, path, self._fingerprint(file.info, seed), seed=seed)
+        resumed = await self._resume(wanted, file.info)
         if resumed is None:
             await self.bucket.service.check_room(file.size)
         body = await self._body(file, resumed[0].seed if resumed else wanted.seed)
@@ -185,12 +192,12 @@ class Sender:
             with suppress(DFSError):  # the file is copied, and clean_up tries again
                 await self._uploads.forget(note)
 
-    async def _resume(self, wanted: Note) -> tuple[Note, dict[int, Part]] | None:
+    async def _resume(self, wanted: Note, info: FileInfo) -> tuple[Note, dict[int, Part]] | None:
         """Find the open upload of this very file, with its parts.  That of another state of the file is aborted."""
         with suppress(PermissionDenied):  # keys that may only write begin anew each time
             if (note := await self._uploads.load(wanted.own_path)) is None:
                 return None
-            if note.fingerprint == wanted.fingerprint:
+            if note.fingerprint == self._fingerprint(info, note.seed):
                 try:
                     return note, await self._uploads.parts(note)
                 except FileNotFound:  # it has expired
@@ -291,7 +298,7 @@ class Sender:
         if note.source == await self._source():
             try:
                 async with await self.route.client.open(note.name) as file:
-                    if self._fingerprint(file.info) != note.fingerprint:
+                    if self._fingerprint(file.info, note.seed) != note.fingerprint:
                         return True
             except FileNotFound:
                 return True
@@ -306,11 +313,12 @@ class Sender:
         last_part = max([written, *(part.time for part in parts.values())])
         return 0 < last_part < self.bucket.service.now_ms / 1000 - MAX_IDLE
 
-    def _fingerprint(self, info: FileInfo) -> str:
-        """A hash of all that decides the parts and the headers of a file's object, apart from its seed."""
+    def _fingerprint(self, info: FileInfo, seed: str) -> str:
+        """A hash of all that decides the parts and the headers of a file's object."""
         decisive: object = info.digest, info.size, part_size(info.size), sorted(objects.to_headers(info).items())
         if self.encryption:
-            decisive = self.encryption.fingerprint(self._place(self.encryption, info), info), part_size(info.size)
+            place = self._place(self.encryption, info)
+            decisive = self.encryption.fingerprint(place, info), part_size(info.size), seed
         return hashlib.sha256(ascii(decisive).encode()).hexdigest()
 
 

@@ -36,8 +36,11 @@ def info_of(content, own=None):
 
 
 def part_of(encrypted, content, offset, length):
-    start, count = encrypted.source_of(offset, length)
-    return encrypted.make(offset, length, content[start : start + count])
+    pieces = []
+    for step in encrypted.steps(offset, length, 2 * CHUNK):
+        start, count = encrypted.source_of(*step)
+        pieces += encrypted.make(*step, content[start : start + count])
+    return b"".join(pieces)
 
 
 def stored(content, own=None, seed=b"seed", place=PLACE):
@@ -112,12 +115,18 @@ class ObjectTests(SynchronousTestCase):
         nonces = {body[USUAL_HEAD - 16 : USUAL_HEAD] for body, _ in (*variants, stored(b"one", seed=b"other"))}
         self.assertEqual(len(nonces), 5)
 
+    def test_no_nonce_twice_for_one_digest(self):
+        """Two files get other keys although they have one digest.  A writer can choose that, as XXH3 is in it."""
+        info = info_of(b"one")
+        one, other = (ENCRYPTION.encrypt(PLACE, each, b"seed") for each in (info, evolve(info, file_id=2)))
+        self.assertNotEqual(one.payload.key, other.payload.key)
+
     def test_golden(self):
         """The format does not change.  A resumed upload relies on that too."""
         found = [stored(b"text", own) for own in (None, WORDY)]
         digest = hashlib.sha256(b"".join(body + headers[SEALED].encode() for body, headers in found))
         self.assertEqual(
-            (KEY.mirror_key.id, digest.hexdigest()[:32]), ("e754d3db242e0710", "6b30e69a505ac86c228d75d8fa97fbf8")
+            (KEY.mirror_key.id, digest.hexdigest()[:32]), ("e754d3db242e0710", "661c88e9e5d82d793765fc9342071f98")
         )
 
     def assert_refused(self, body, headers, content, place=PLACE):
