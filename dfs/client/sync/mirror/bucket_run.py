@@ -54,6 +54,7 @@ class BucketRunner(Runner):
         self._rest_until = 0.0
         self._recheck_at = 0.0  # when held deletes are judged again, because the disks of a lost file may be back
         self.is_gone = False
+        self.saved_stamp: int | None = None  # of the state that a round has last saved at its end
 
     def is_due(self, bucket: MirrorBucket) -> bool:
         """Whether the bucket needs a round now: it has work that a round could do, and is not resting after a
@@ -187,7 +188,8 @@ class BucketRunner(Runner):
         return evolve(state, settings={}) if self.is_gone else state
 
     async def _keep(self, work: Round, location: Location) -> bool | None:
-        """Do nothing: the mirror of all buckets has the target take its snapshots, once for all of them."""
+        """Only note what was saved.  The mirror of all buckets has the target take its snapshots, once for all."""
+        self.saved_stamp = work.next_state().stamp
         return None
 
     def _confirmation(self, mirror: Mirror) -> str:

@@ -14,6 +14,7 @@ from urllib.parse import quote
 from attrs import Factory, asdict, fields, frozen
 
 from dfs.client.sync.mirror.state import STATE, State, StateDamaged
+from dfs.runtime.errors import CommandFailed
 
 OWN = ".dfs-"  # begins the names that are the mirror's own
 OUTSIDE = f"{OWN}outside/"
@@ -45,6 +46,7 @@ class Catalog:
     :ivar is_protected, is_encrypted: the source refused guests; it had only encrypted disks.
     :ivar former_owners: the mirrors that this one has taken the target over from, as :func:`owner_of` gives them.
     :ivar target_run: the ``run_id`` of the target when this was saved.
+    :ivar stamps: in an encrypted copy, the ``stamp`` with which each bucket's state was last saved.
     """
 
     buckets: list[str] = Factory(list)
@@ -58,23 +60,35 @@ class Catalog:
     is_encrypted: bool = False
     former_owners: list[str] = Factory(list)
     target_run: int = 0
+    stamps: dict[str, int] = Factory(dict)
 
     @property
     def sealed_users(self) -> bytes:
         return b64decode(self.users, validate=True)
 
     def document(self) -> dict[str, Any]:
-        return asdict(self)
+        return {name: value for name, value in asdict(self).items() if value or name != "stamps"}
+
+    def check_is_recent(self, state: State) -> None:
+        """Raises CommandFailed if a bucket's state is older than the one that the mirror had saved before this catalog.
+        Whoever puts an old one back could else make a bucket public again, or give it a former rule of expiry.
+        """
+        if state.stamp < self.stamps.get(state.folder, 0):
+            message = "its record at the target was replaced by an older one, whose settings may be outdated"
+            raise CommandFailed(message, "take an earlier copy with --at; or restore it alone, and check its settings")
 
     @classmethod
     def of(cls, state: State, where: str) -> Catalog:
         """Read the catalog in the state of a whole mirror.  Raises StateDamaged."""
         try:
-            found = cls(**{each.name: state.settings[each.name] for each in fields(cls)})
+            document = {"stamps": {}} | state.settings
+            found = cls(**{each.name: document[each.name] for each in fields(cls)})
             if any(type(getattr(found, name)) is not type(blank) for name, blank in asdict(cls()).items()):
                 raise TypeError("a field has another type")
             if not all(isinstance(each, str) and "/" not in each[:-1] for each in found.buckets):
                 raise TypeError("that is no bucket")
+            if not all(type(each) is int for each in found.stamps.values()):
+                raise TypeError("that is no stamp")
             if len(bytes.fromhex(found.digest)) != 32 or (found.users and not found.sealed_users):
                 raise ValueError("the users are damaged")
         except (KeyError, TypeError, ValueError, binascii.Error) as error:

@@ -15,12 +15,13 @@ from attrs import evolve
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import PermissionDenied
+from dfs.client.folders import under
 from dfs.client.sync.mirror.locations import BucketLocation, Location
 from dfs.client.sync.mirror.options import Setup
-from dfs.client.sync.mirror.state import StateEncrypted, not_encrypted, wrong_key
+from dfs.client.sync.mirror.state import StateEncrypted, not_encrypted
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.mirror_keys import MirrorKey
-from dfs.runtime.errors import UsageError
+from dfs.runtime.errors import CommandFailed, UsageError
 
 T = TypeVar("T")
 
@@ -60,15 +61,26 @@ async def load_with(
             mirror_key = await _key_in_cluster(client, encrypted.key_id)
         if mirror_key is None:
             raise
-        if mirror_key.id != encrypted.key_id:
-            raise wrong_key(location.title) from None
         location = location.encrypted(mirror_key, encrypted.is_top)
+        _check_top(location)
         return location, await load(location)
 
     must_be_encrypted = known is not None or (key is not None and key.is_for_encryption)
     if found is not None and must_be_encrypted:
         raise not_encrypted(location.title)
     return location, found
+
+
+def _check_top(location: BucketLocation) -> None:
+    """Raises CommandFailed if a copy that was named by its mirror does not begin at that mirror's target.  The copy of
+    the bucket ``b`` would else pass for the folder ``a/b``.
+    """
+    assert location.encryption is not None
+    stored = location.setup.stored
+    place = location.encryption.place_of(location.bucket.prefix)
+    if stored is not None and location.title != under(stored.address) + place:
+        message = f"{location.title} has a copy that the mirror has not written there, so somebody has moved it"
+        raise CommandFailed(message, "delete it at the target, or take an earlier copy with --at", 6)
 
 
 async def _key_in_cluster(client: BaseClient, key_id: str) -> MirrorKey | None:

@@ -38,7 +38,7 @@ from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror import exact_settings, past
 from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
 from dfs.client.sync.mirror.keys import load_with
-from dfs.client.sync.mirror.locations import Location, open_location
+from dfs.client.sync.mirror.locations import BucketLocation, Location, open_location
 from dfs.client.sync.mirror.marker import restore_marker
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.recover import fetch
@@ -361,13 +361,17 @@ class _Restore:
         location = self._top.below(path_of(folder))
         if self._at is not None:
             try:
-                return await past.as_of(location, self._at)
+                location, state = await past.as_of(location, self._at)
             except HistoryGone as error:
                 raise CommandFailed(error.message, error.hint) from None
-        state = await location.load()
-        if state is None or state.folder != folder:
+        elif (found := await location.load()) and found.folder == folder:
+            state = found
+        else:
             hint = f"if {location.title} has files, `dfs sync` fetches them"
+            if isinstance(location, BucketLocation) and location.encryption:
+                hint = "take an earlier copy with --at; `age` opens the files that are there"
             raise CommandFailed("the mirror has not copied it, or its record at the target is gone", hint)
+        self._catalog.check_is_recent(state)
         return location, state
 
     async def _bring_bucket(self, folder: str) -> None:

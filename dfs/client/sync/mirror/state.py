@@ -60,9 +60,13 @@ class OtherKey(CommandFailed):
     """The reader has a key, and the state is not encrypted, or under another one."""
 
 
+class NotEncrypted(OtherKey):
+    """The reader has a key, and the state is not encrypted."""
+
+
 def not_encrypted(where: str) -> OtherKey:
     hint = "if it was, somebody has replaced it, and --at takes an earlier copy; an encrypted mirror needs a new target"
-    return OtherKey(f"the backup in {where} is not encrypted, but this key is for an encrypted one", hint, 6)
+    return NotEncrypted(f"the backup in {where} is not encrypted, but this key is for an encrypted one", hint, 6)
 
 
 def wrong_key(where: str) -> OtherKey:
@@ -127,6 +131,11 @@ class State:
         return LINEAGE_CODEC.decode(bytes.fromhex(self.source)) if self.source else None
 
     @property
+    def stamp(self) -> int:
+        """Orders the states of one copy, also across one that has begun anew and has no position yet."""
+        return max(self.first, self.position)
+
+    @property
     def round_end_ms(self) -> int:
         """The time at which the last round saved its result, by the target's clock."""
         return self.ended_ms or self.saved_ms
@@ -187,8 +196,11 @@ def decrypt(data: bytes, key: MirrorKey, place: str, where: str) -> bytes:
         _check_known(found, where)
         if found["format"] != ENCRYPTED_FORMAT:
             raise not_encrypted(where)
-        if found["key"] != key.id:
-            raise wrong_key(where)
-        return key.decrypt_state(place, b64decode(found["age"], validate=True))
+        try:
+            return key.decrypt_state(place, b64decode(found["age"], validate=True))
+        except Inauthentic:
+            if found["key"] != key.id:  # only now, because the id may be all that is damaged
+                raise wrong_key(where) from None
+            raise
     except (ValueError, TypeError, KeyError, Inauthentic) as error:
         raise StateDamaged(f"{where}{STATE} is damaged, or somebody has changed it", _DAMAGED_HINT, 6) from error

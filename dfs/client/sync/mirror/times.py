@@ -14,10 +14,10 @@ from attrs import evolve
 from dfs.client.errors import FileNotFound
 from dfs.client.results import CopyTime
 from dfs.client.sync.mirror.address import open_copy
-from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation
+from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation, open_location
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.past import HOUR_MS, of_a_round
-from dfs.client.sync.mirror.state import STATE, OtherKey, State, StateDamaged, StateEncrypted
+from dfs.client.sync.mirror.state import STATE, NotEncrypted, OtherKey, State, StateDamaged, StateEncrypted
 from dfs.client.times import show_time
 from dfs.protocol.messages import Moment
 from dfs.protocol.messages.folders import top_folder
@@ -53,6 +53,15 @@ async def copy_times(setup: Setup, copy: str, every: bool = False, key: BackupKe
     :param every: do not thin the list out.
     :param key: opens an encrypted copy.
     """
+    try:
+        times = await _listed_times(setup, copy, every, key)
+    except NotEncrypted:  # somebody may have put a plain state over the encrypted ones
+        if not (times := await _hidden_times(setup, copy, every, key)):
+            raise
+    return sorted(times, key=lambda each: (each.time_ms, each.at))
+
+
+async def _listed_times(setup: Setup, copy: str, every: bool, key: BackupKey | None) -> list[CopyTime]:
     async with AsyncExitStack() as stack:
         try:
             found = await stack.enter_async_context(open_copy(setup, copy, None, key))
@@ -61,10 +70,21 @@ async def copy_times(setup: Setup, copy: str, every: bool = False, key: BackupKe
         location = found.present
         thinning = Thinning(every)
         if isinstance(location, BucketLocation):
-            times = [each async for each in _of_bucket(location, thinning)]
-        else:
-            times = [each async for each in _of_folder(location, thinning)]
-    return sorted(times, key=lambda each: (each.time_ms, each.at))
+            return [each async for each in _of_bucket(location, thinning)]
+        return [each async for each in _of_folder(location, thinning)]
+
+
+async def _hidden_times(setup: Setup, copy: str, every: bool, key: BackupKey | None) -> list[CopyTime]:
+    """The times of an encrypted copy that begins exactly at this address, whatever its newest state says."""
+    mirror_key = key.mirror_key if key else setup.key
+    assert mirror_key is not None
+    async with open_location(setup, copy) as location:
+        if isinstance(location, BucketLocation):
+            for is_top in (True, False):
+                encrypted = location.encrypted(mirror_key, is_top)
+                if times := [each async for each in _of_bucket(encrypted, Thinning(every))]:
+                    return times
+    return []
 
 
 def _saved_at(saved_ms: int, state: State) -> CopyTime:

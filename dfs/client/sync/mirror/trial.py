@@ -54,7 +54,7 @@ class _Trial:
             if key is not None:
                 saved = await self._setup.runtime.threads.run(key.open, catalog.sealed_users)
             for folder in catalog.buckets:
-                await self._try_bucket(top.below(path_of(folder)), folder)
+                await self._try_bucket(top.below(path_of(folder)), folder, catalog)
         elif key is not None and not is_encrypted:
             raise UsageError(f"{top.title} is the copy of one bucket, which has no backup key", "leave the key out")
         else:
@@ -84,11 +84,12 @@ class _Trial:
         self._counts["failed"] += 1
         self._setup.observer.failed(name, error)
 
-    async def _try_bucket(self, location: Location, folder: str) -> None:
+    async def _try_bucket(self, location: Location, folder: str, catalog: Catalog) -> None:
         try:
             state = await location.load()
             if state is None or state.folder != folder:
                 raise CommandFailed("the mirror has not copied it, or its record at the target is gone")
+            catalog.check_is_recent(state)
             if state.settings:  # else it was deleted, and a restore passes over it
                 exact_settings.stored_in(state.settings)
                 await self._count_files(location, state)

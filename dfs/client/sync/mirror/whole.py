@@ -62,6 +62,7 @@ class MirrorRunner(Runner):
         self._resting: dict[str, BucketRunner] = {}
         self._one_ended: Deferred[None] = Deferred()
         self._gone: set[str] = set()  # buckets that the catalog is to forget
+        self._stamps: dict[str, int] = {}  # for the catalog, of the buckets that this process has copied
         self._counts: Counter[str] = Counter()  # of the buckets that have ended since the catalog was saved
         self._crash: Exception | None = None
         self._may_be_away = False
@@ -168,7 +169,9 @@ class MirrorRunner(Runner):
         try:
             while not (page := await client.mirrors.buckets(whole.name)).is_listed:
                 whole = await self._report(client, whole, MirrorStep.BEGIN)
-            if state is not found:
+            if state is not found:  # the buckets' states begin anew too
+                self._stamps.clear()
+                catalog = evolve(catalog, stamps={})
                 await past.begin(location)
                 await self._warn_of_former_buckets(client, location, catalog)
             catalog = await self._with_users(client, evolve(catalog, target_run=target_run))
@@ -200,6 +203,9 @@ class MirrorRunner(Runner):
                 self._gone.add(folder)
         catalog = evolve(catalog, buckets=[each for each in catalog.buckets if each not in self._gone])
         self._gone.clear()
+        known = catalog.stamps | self._stamps
+        self._stamps = {each: known[each] for each in catalog.buckets if each in known}
+        catalog = evolve(catalog, stamps=dict(self._stamps))
 
         state = evolve(state, position=whole.round, position_ms=whole.round_ms, own_stamp=await location.own_stamp())
         await self._save(client, location, evolve(state, own_epoch=await location.epoch()), catalog)
@@ -382,6 +388,8 @@ class MirrorRunner(Runner):
             self._crash = error
 
         self._counts.update(ended=1, unfinished=not is_finished)
+        if runner.saved_stamp is not None and location.setup.key is not None:
+            self._stamps[folder] = runner.saved_stamp
         if runner.is_gone:
             self._gone.add(folder)
         self._resting.pop(folder, None)

@@ -11,11 +11,15 @@ from dfs.cli.mirror import clusters
 from dfs.client.admin.mirror_targets import OLDER_KEY
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.mirrors import Target
+from dfs.client.remote_file import RemoteFile
+from dfs.client.sync import sender
+from dfs.client.sync.bucket import is_note
 from dfs.client.sync.mirror.state import STATE, State
 from dfs.client.sync.mirror.test.test_lost import lose_files
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, Stored
-from dfs.client.sync.test.test_line import PARTS, LineCase, content
+from dfs.client.sync.test.test_line import PART, PARTS, LineCase, content
 from dfs.client.sync.test.test_services import FILES, TARGET, ServiceCase
+from dfs.client.times import show_time
 from dfs.metaserver.requests import mirrors as mirror_requests
 from dfs.protocol import messages as m
 from dfs.protocol.levels import LEVEL
@@ -134,6 +138,60 @@ class RestoreTests(EncryptedCase):
             self.assertIn("is not encrypted", self.refusal(words))
         self.assertIn("is not encrypted", self.refusal("restore m/a dfs:b"))
         self.assertEqual(self.tree("b/"), {})
+
+    @slow
+    def test_older_settings(self):
+        """A bucket's former state, which may have made it public, is refused when it is put back."""
+        self.put("secret", folder="c/")
+        self.run_once()
+        former = self.stored(f"c/{STATE}")
+        self.world.run(5.0)
+        earlier = show_time(int(self.service.clock() * 1000))
+        self.world.run(5.0)
+        self.put("newer", folder="c/")
+        self.run_once()
+        self.plant(f"c/{STATE}", evolve(former, time=self.service.clock(), version="planted"))
+
+        everything = f"restore {TARGET} --all --backup-key {self.key}"
+        for words in (f"test {TARGET} --backup-key {self.key}", everything):
+            self.assertEqual(self.mirror(words, 1)["failed"], 1)
+            self.assertIn("an older one", self.errors.getvalue())
+        self.mirror(f"{everything} --at {earlier}")
+
+        self.put("newest", folder="c/")
+        self.run_once()
+        self.mirror(everything)
+
+    @slow
+    def test_bucket_as_folder(self):
+        """A bucket's copy that was moved into another bucket is not taken for the folder of that name."""
+        self.put("c/mine")
+        self.put("secret", folder="c/")
+        self.run_once()
+        for path in ("c/secret", f"c/{STATE}"):
+            self.plant(f"a/{path}", self.stored(path))
+        self.assertIn("somebody has moved it", self.refusal("restore m/a/c dfs:b"))
+        self.assertEqual(self.tree("b/"), {})
+
+    @slow
+    def test_damaged_key_id(self):
+        """The right key is not called a wrong one because of a flipped bit in the state's id of the key."""
+        self.run_once()
+        stored = self.stored(f"a/{STATE}")
+        key_id = json.loads(stored.body)["key"].encode()
+        stored.body = stored.body.replace(key_id, key_id[::-1])
+        self.restore()
+
+    @slow
+    def test_times_after_attack(self):
+        """The earlier copies are listed, although a plain state has replaced the newest."""
+        self.run_once()
+        self.world.run(5.0)
+        plain = State("", "a/", "m", 1, 1, 1).encode()
+        self.plant(f"a/{STATE}", Stored("", plain, time=self.service.clock(), version="planted"))
+        self.world.run(5.0)
+        (found,) = self.do(self.fs.mirrors.times(f"{TARGET}/a", key=self.key.read_text()))
+        self.restore(more=f"--at {found.at}")
 
     @slow
     def test_past_and_lost(self):
@@ -258,4 +316,30 @@ class LongFileTests(LineCase):
         self.run_once()
         firsts = [each.body for each in self.service.seen if each.query.get("partNumber") == "1" and each.body]
         self.assertEqual(len({body[168:184] for body in firsts}), 2)
+        self.assert_restored()
+
+    @slow
+    def test_damaged_note(self):
+        """An upload whose note has another seed begins anew.  Its parts would not fit together otherwise."""
+        self.interrupt_round()
+        (note,) = (each for key, each in self.service.objects().items() if is_note(key.removeprefix("p/a/")))
+        note.body = json.dumps(json.loads(note.body) | {"seed": "00"}).encode()
+        self.run_once()
+        self.assert_restored()
+
+    @slow
+    def test_little_plaintext_held(self):
+        """A part is encrypted in steps, so that its plaintext is not held beside it."""
+        self.patch(sender, "PART_SIZE", 4 * PART)
+        self.patch(sender, "READ_LENGTH", PART)
+        lengths = []
+        read_range = RemoteFile.read_range
+
+        def noted(file, offset=0, length=None):
+            lengths.append(length)
+            return read_range(file, offset, length)
+
+        self.patch(RemoteFile, "read_range", noted)
+        self.run_once()
+        self.assertEqual(max(lengths), PART)
         self.assert_restored()
