@@ -18,6 +18,7 @@ from dfs.client.s3_metadata import properties_of
 from dfs.client.sync.compare import Change
 from dfs.client.sync.mirror.lost import CHECKS_AT_ONCE, is_lost, verified
 from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.state import State
 from dfs.protocol.messages import FileInfo, FormerPage, ListFormer, Mirror
 from dfs.runtime.concurrency import batches, gather
 
@@ -29,15 +30,19 @@ class LastCopies:
     """Filters the changes of one round.
 
     :param source: shows the folder at the round's snapshot.
+    :param missed: the state of a target that has missed rounds, as when two disks take turns.  Otherwise None.
     :ivar held: how many changes were held back.
     :ivar holds_a_copy: one of them is no delete, so the target lacks a file of the round's snapshot.
     """
 
-    def __init__(self, setup: Setup, client: BaseClient, source: BaseClient, mirror: Mirror) -> None:
+    def __init__(
+        self, setup: Setup, client: BaseClient, source: BaseClient, mirror: Mirror, missed: State | None
+    ) -> None:
         self._setup = setup
         self._client = client
         self._source = source
         self._mirror = mirror
+        self._missed = missed
         self.held = 0
         self.holds_a_copy = False
 
@@ -63,17 +68,25 @@ class LastCopies:
         if at_target is None or not at_target.size:
             return False
         successor = change.entry.info if change.action == "copy" else None
-        for former in await self._former_files(self._mirror.folder + change.path):
+        for former in await self._former_files(self._mirror.folder + change.path, self._since(change)):
             if successor is not None and _digest(successor) == _digest(former):
                 continue
             if await is_lost(self._client, former) and not (successor and await self._has_bytes(successor, former)):
                 return True
         return False
 
-    async def _former_files(self, name: str) -> list[FileInfo]:
-        """The files that lost this name between the last finished round, or a later confirmation, and this round."""
+    def _since(self, change: Change) -> int:
+        """The stamp after which a change that the target lacks may have happened.  The position of a target also moves
+        past a delete that it has held back.
+        """
+        if self._missed is None:
+            return self._mirror.position
+        return self._missed.first if change.action == "delete" else self._missed.position
+
+    async def _former_files(self, name: str, since: int) -> list[FileInfo]:
+        """The files that lost this name between a stamp, or a later confirmation, and this round."""
         mirror = self._mirror
-        after = max(mirror.position, mirror.confirmed)
+        after = max(since, mirror.confirmed)
         first: list[FileInfo] = []
         later = deque[FileInfo](maxlen=MAX_LATER_FILES)
         while after < mirror.round:

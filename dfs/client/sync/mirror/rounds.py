@@ -88,7 +88,8 @@ class Round:
         self.long_files = self._route.long_files
         self._sizes: dict[str, int] = {}  # of the files under way
         self._census = census.Census()
-        self._last_copies = LastCopies(setup, client, self._source, mirror)
+        self._has_missed_rounds = 0 < state.position < mirror.position  # as when two disks take turns
+        self._last_copies = LastCopies(setup, client, self._source, mirror, state if self._has_missed_rounds else None)
         self._marker: dict[str, Any] = {}
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
@@ -165,8 +166,7 @@ class Round:
             self.owed = retried | self.owed
         else:
             await self._delete(partial(_sorted, set(retried)))
-            has_missed_rounds = 0 < state.position < mirror.position  # as when two disks take turns
-            if (state.is_inherited and not mirror.position) or has_missed_rounds:
+            if (state.is_inherited and not mirror.position) or self._has_missed_rounds:
                 await self._delete_leftovers()
         self.held += self._last_copies.held
         if self.obstacle is not None:
@@ -180,7 +180,7 @@ class Round:
         state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed, ended_ms=0)
         if self._marker or not self.held:  # the copy of a removed folder keeps its mode
             state = evolve(state, marker=self._marker)
-        if self._last_copies.holds_a_copy:  # the next round must meet that name again
+        if self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds):  # the next round meets it again
             state = evolve(state, position=self._state.position, position_ms=self._state.position_ms)
         if self.held:
             has_deleted = self._later is not None or not self.is_mass_delete
