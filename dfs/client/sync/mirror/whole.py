@@ -19,6 +19,7 @@ import re
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
@@ -49,6 +50,7 @@ BUCKETS_AT_ONCE = 8
 MAX_RESTING = 1000  # buckets of which it is remembered when they are tried again
 MAX_FORMER_OWNERS = 16
 SLOT_TIMEOUT = 60.0  # seconds for which a round waits while all its slots are taken
+MAX_TEST_WAIT = 86_400.0  # seconds for which the weekly test waits for the buckets that are being copied
 
 USERS_KEPT = "the target keeps the users of the former cluster, because this one has none"
 
@@ -67,6 +69,7 @@ class MirrorRunner(Runner):
         self._crash: Exception | None = None
         self._may_be_away = False
         self._lacked_slots = False  # the last round could not start all buckets that had work
+        self._test_due_since = inf
 
     async def _rounds(self, client: BaseClient, location: Location) -> RoundResult:
         whole, _ = await self._find(client)
@@ -81,7 +84,7 @@ class MirrorRunner(Runner):
                 await self._test_if_due(client, location)
                 return result
             while True:
-                if self._is_test_due:
+                if self._may_test():
                     await self._test_if_due(client, location)
                 if not self._running:
                     await self._disk.rest(client, whole, location)
@@ -93,6 +96,14 @@ class MirrorRunner(Runner):
         except Exception:
             await cancel_all(self._reactor, self._running.values())
             raise
+
+    def _may_test(self) -> bool:
+        """Whether the weekly test is due, and need not wait.  It cannot judge a bucket that is being compared in full,
+        as all are after a change of disks.
+        """
+        now = self._reactor.seconds()
+        self._test_due_since = min(self._test_due_since, now) if self._is_test_due else inf
+        return self._is_test_due and (not self._running or now >= self._test_due_since + MAX_TEST_WAIT)
 
     async def _check_target(self, location: Location) -> None:
         """Raises UsageError if the target lies within a bucket of a dfs cluster.  In a dfs cluster the copy needs a

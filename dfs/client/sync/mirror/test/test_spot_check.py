@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.commands.status import mirror_line
 from dfs.client.errors import Unavailable
 from dfs.client.health import ProblemKind
+from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror import sample, spot_check
 from dfs.client.sync.mirror.sample import MAX_BYTES, MAX_FILES, MAX_OF_FILE, Sample
 from dfs.client.sync.mirror.state import STATE
@@ -16,10 +17,12 @@ from dfs.client.sync.mirror.test.test_lost import lose_files
 from dfs.client.sync.mirror.test.test_removable import RUN as USB_RUN
 from dfs.client.sync.mirror.test.test_removable import UsbCase
 from dfs.client.sync.mirror.test.test_rounds import CHECK, RUN, MirrorCase
+from dfs.client.sync.mirror.test.test_whole import RUN as WHOLE_RUN
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.client.sync.test.services import AMAZON
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
 from dfs.metaserver.tables import mirrors as tables
+from dfs.runtime.concurrency import pause
 from dfs.test.marks import slow
 
 WEEK = 100.0  # seconds
@@ -150,6 +153,26 @@ class AllBucketsTests(WholeCase):
         self.world.run(WEEK)
         self.round()
         self.assertIn("b/" + STATE, self.status().test_problem)
+
+    @slow
+    def test_after_the_round(self):
+        """A test that is due while the buckets are compared in full waits for them, so that it has files to judge."""
+        self.round()
+        shorten_the_week(self)
+        self.put("slow")
+        self.do(self.far.delete("backup/" + STATE))
+        copy = ToCluster._copy
+
+        async def copy_slowly(route, change, advance):
+            await pause(self.host.runtime.reactor, 40)
+            return await copy(route, change, advance)
+
+        self.patch(ToCluster, "_copy", copy_slowly)
+        running = self.begin(WHOLE_RUN)
+        self.world.run(80)
+        self.assertEqual(self.do(self.fs.mirrors.find("all")).details.test.files, 4)
+        running.cancel()
+        self.assertRaises(CancelledError, self.world.run_until, running, 10)
 
 
 class UsbTests(UsbCase):
