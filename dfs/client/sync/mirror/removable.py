@@ -81,6 +81,30 @@ def _objection(drives: Drives, path: str, disks: list[DiskInfo]) -> str:
     return ""
 
 
+async def check_disk(location: Location, cluster: str, name: str) -> None:
+    """Raises DiskAway unless the disk of a stored folder is the one that was prepared, or has the copy of the mirror
+    ``name``.  So several disks can take turns, and a foreign one is waited out.
+
+    A folder that was prepared before its disk was mounted leaves a copy in the mount point.  That one gets no turn.
+    """
+    stored = location.setup.stored
+    if stored is None or (service := directory_of(location)) is None:
+        return
+    drives = location.setup.drives
+    path = service.url
+    in_mount_point = DiskAway(f"{path} is on the system's disk now; mount the backup's disk there")
+    if await service.run(drives.lacks_its_disk, path):
+        raise in_mount_point
+    if (await service.mark()).id == stored.folder_id:
+        return
+
+    if (await service.run(drives.mount_of, path)).point == "/":
+        raise in_mount_point
+    state = await location.load()
+    if state is None or (state.cluster, state.name) != (cluster, name):
+        raise DiskAway(f"{path} is on a disk that does not have this backup", "plug the right one in")
+
+
 async def wait_for_disk(setup: Setup, path: str, seconds: float) -> None:
     """Wait until a folder is back, or the seconds have passed.  Meanwhile the cluster is asked nothing."""
     reactor = setup.runtime.reactor

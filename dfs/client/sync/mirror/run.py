@@ -20,7 +20,7 @@ from dfs.client.sync.mirror.catalog import owner_of
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.giving_way import GivingWay
 from dfs.client.sync.mirror.keys import with_key_of
-from dfs.client.sync.mirror.locations import FolderLocation, Location, directory_of, open_location
+from dfs.client.sync.mirror.locations import FolderLocation, Location, open_location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup, is_directory
 from dfs.client.sync.mirror.pace import Pace, period_of
 from dfs.client.sync.mirror.rounds import Round
@@ -128,8 +128,8 @@ class Runner:
             await self._prepare_directory(client, mirror)
             async with open_location(setup, self._options.target, writes=True) as location:
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
+                await removable.check_disk(location, self._cluster, mirror.name)
                 self._takes_over = self._options.take_over or await self._may_take_over(client, location)
-                await self._check_disk(mirror, location)
                 result = await self._rounds(client, location)
                 await self._disk.rest(client, mirror, location)
                 return result
@@ -149,18 +149,6 @@ class Runner:
             _, warning = await removable.prepare(self._setup, client, self._options.target)
             if warning:
                 self._observer.warn(warning)
-
-    async def _check_disk(self, mirror: Mirror, location: Location) -> None:
-        """Raises DiskAway unless the disk of a stored folder is the one that was prepared, or has this mirror's copy.
-        So several disks can take turns, and a foreign one is waited out.
-        """
-        stored = self._setup.stored
-        if stored is None or (directory := directory_of(location)) is None:
-            return
-        if (await directory.mark()).id != stored.folder_id:
-            state = await location.load()
-            if state is None or (state.cluster, state.name) != (self._cluster, mirror.name):
-                raise DiskAway(f"{directory.url} is on a disk that does not have this backup", "plug the right one in")
 
     async def _may_take_over(self, client: BaseClient, location: Location) -> bool:
         """Whether a stored target still holds the copy that an admin has let this mirror take over.  The consent ends
@@ -227,7 +215,8 @@ class Runner:
         await client.mirrors.note(found.mirror, test=test)
         if test.wrong:
             message = f"the weekly test has found {test.wrong} of {test.files} files missing or damaged at the target"
-            self._observer.warn(f"{message}, such as {test.example}", "`dfs mirror check --repair` mends them")
+            hint = "`dfs status` gives the command that mends them"
+            self._observer.warn(f"{message}, such as {test.example}", hint)
 
     def _may_begin(self, mirror: Mirror) -> bool:
         """Whether the pace lets a round begin.  One that has failed is tried again with its snapshot at any time, and a

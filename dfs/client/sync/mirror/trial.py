@@ -115,7 +115,7 @@ class _Trial:
             self._fail(title, DFSError(NO_ROUND, "try again when `dfs mirror list` says that it is current"))
         if missing := inventory.missing():
             self._counts["missing"] += missing
-            hint = "unless a round is deleting files just now, `dfs mirror check --repair` copies them again"
+            hint = "unless a round is deleting files just now, `dfs mirror check NAME --repair` copies them again"
             self._setup.observer.warn(f"the copy of {title} lacks at least {count(missing, 'file')}", hint)
 
     async def _try_file(self, location: Location, folder: str, path: str, listed: Entry) -> None:

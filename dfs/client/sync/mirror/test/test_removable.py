@@ -14,10 +14,12 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import clusters as command
 from dfs.cli.parse import parse
 from dfs.client.errors import HistoryGone, Unavailable
-from dfs.client.sync import sender
+from dfs.client.mirrors import Target
+from dfs.client.sync import calls, sender
 from dfs.client.sync.directory import names
 from dfs.client.sync.directory.service import HANG
 from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.test.test_lost import lose_files
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.metaserver.background import feed_readers
 from dfs.protocol import messages as m
@@ -128,6 +130,81 @@ class CommandTests(UsbCase):
         self.socket.plug_in(self.disk)
         self.round()
         self.mirror("check m /mnt/usb/backup")
+
+    def miss_a_round_after_loss(self, change):
+        """Lose a/old, change it, and give the round to a new disk.  Then plug in the first, with the last copy."""
+        self.round()
+        lose_files(self, "a/old")
+        change()
+        self.socket.plug_in(self.socket.new_disk())
+        self.round(more="--take-over")
+        self.socket.plug_in(self.disk)
+        for _ in range(2):
+            self.assertEqual((self.round(1)["held_deletes"], self.on_disk("old")), (1, b"old"))
+        self.mirror("confirm m")
+        self.round()
+        self.mirror("check m /mnt/usb/backup")
+
+    @slow
+    def test_last_copy_is_not_deleted(self):
+        """A disk that has missed the delete of a lost file keeps its copy until that is confirmed."""
+        self.miss_a_round_after_loss(partial(self.delete, "old"))
+
+    @slow
+    def test_last_copy_is_not_replaced(self):
+        """A disk that has missed the replacement of a lost file keeps its copy until that is confirmed."""
+        self.miss_a_round_after_loss(partial(self.put, "old", content=b"other"))
+
+    @slow
+    def test_hold_outlasts_another_disk(self):
+        """A delete that is held on one disk stays held, although another disk has finished a round since."""
+
+        def delete_and_hold():
+            self.delete("old")
+            self.round(1)
+            self.socket.plug_in(self.socket.new_disk())
+            self.round(more="--take-over")
+            self.put("later")
+
+        self.miss_a_round_after_loss(delete_and_hold)
+
+    def test_missed_mass_delete(self):
+        """A disk that has missed the delete of most files keeps them."""
+        self.round()
+        self.delete("old", "gone")
+        self.socket.plug_in(self.socket.new_disk())
+        self.round(more="--take-over")
+        self.socket.plug_in(self.disk)
+        self.round()
+        self.assertEqual((self.on_disk("old"), self.on_disk("gone")), (b"old", b"gone"))
+
+    def test_lost(self):
+        """A file that the cluster has lost comes back from the disk."""
+        self.round()
+        lose_files(self, "a/old")
+        self.assertEqual(self.mirror("restore /mnt/usb/backup --lost")["files"], 1)
+        self.assertEqual(self.do(self.fs.read("a/old")), b"old")
+
+    @slow
+    def test_copy_in_the_mount_point(self):
+        """A folder that was set up before its disk was mounted does not take that disk's turn when it is away."""
+        self.patch(calls, "Setup", partial(Setup, drives=self.socket))
+        self.socket.pull()
+        target = Target("/mnt/usb/backup")
+        unknown_mount_point = self.patch(self.socket, "lacks_its_disk", lambda path: False)
+        self.assertIn("system's disk", " ".join(self.do(self.fs.mirrors.set_target("m", target))))
+        self.mirror("run m --once")
+        unknown_mount_point.restore()
+        self.assertIn("system's disk", self.refusal(Unavailable, "run m --once"))
+
+        unknown_mount_point.patch()
+        self.socket.plug_in(self.disk)
+        self.do(self.fs.mirrors.set_target("m", target))
+        self.mirror("run m --once")
+        self.socket.pull()
+        self.put("new")
+        self.assertIn("system's disk", self.refusal(Unavailable, "run m --once"))
+        self.assertEqual(self.status().disk, "absent")
 
     @slow
     def test_status(self):
