@@ -42,7 +42,7 @@ from dfs.client.sync.mirror.locations import BucketLocation, Location, open_loca
 from dfs.client.sync.mirror.marker import restore_marker
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.recover import fetch
-from dfs.client.sync.mirror.restore_gate import Gate
+from dfs.client.sync.mirror.restore_gate import Gate, without_gate
 from dfs.client.sync.mirror.restore_lost import LOCK_MARGIN_MS
 from dfs.client.sync.mirror.restore_users import (
     UserRestore,
@@ -128,7 +128,7 @@ class _Restore:
         self._at = at
         self._catalog = Catalog.of(state, top.title)
         self._meter = Meter(setup.runtime.reactor.seconds, self._catalog.size, setup.observer.progress)
-        self._gate = Gate(client, state.cluster)
+        self._gate = Gate(client)
         self._copy_lies_in: str | None = None  # the bucket of this cluster that holds the copy
         self._is_new = False  # the cluster was, when the first run began, and no run has come to its end
         self._awaits_users = False  # it was new, and has no users yet
@@ -255,7 +255,7 @@ class _Restore:
         """Decrypt the users that are saved in a state, by default in the one that is restored."""
         catalog = Catalog.of(state, self._top.title) if state else self._catalog
         saved: SavedUsers = await self._setup.runtime.threads.run(key.open, catalog.sealed_users)
-        return saved
+        return without_gate(saved)
 
     async def _without_ended_keys(self, saved: SavedUsers, key: BackupKey) -> SavedUsers:
         """Take each key that has ended since out of the users of an earlier time.  If the newest state is gone or

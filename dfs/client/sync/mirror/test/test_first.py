@@ -1,5 +1,7 @@
 """A restore that brings the users and chosen buckets first."""
 
+from pathlib import Path
+
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 
@@ -71,6 +73,31 @@ class FirstTests(WholeCase):
         self.assertEqual(self.files(self.new, "a/"), {"kept": b"kept", "old": b"newer"})
         self.assertEqual(self.do(app.read("large/late")), b"late")
         self.assertEqual(self.access(self.new), self.access(self.fs))
+
+    def interrupt_and_back_up(self):
+        """Kill a restore, and let the new cluster take the target over.  Returns a client of app there."""
+        running = self.hang_in_large("--first a")
+        running.cancel()
+        self.assertRaises(CancelledError, self.world.run_until, running, 10)
+        self.do(self.new.mirrors.add_all("all", key=Path(self.key_file).read_text()))
+        self.clusters["source"] = self.fresh
+        self.round(more="--take-over")
+        return self.as_app()
+
+    @slow
+    def test_finished_after_a_backup(self):
+        """A restore can be finished although the new cluster has made a backup to the same target meanwhile."""
+        app = self.interrupt_and_back_up()
+        self.restore(more="--rights --yes")
+        self.assertEqual(self.do(app.read("large/late")), b"late")
+
+    @slow
+    def test_backup_of_an_unfinished_restore(self):
+        """A backup that was made before the restore's end does not hold the users back in the next cluster."""
+        self.interrupt_and_back_up()
+        self.fresh, self.new = self.another("next-")
+        self.restore()
+        self.assertEqual(self.do(self.as_app().read("large/late")), b"late")
 
     @slow
     def test_users_at_work(self):
