@@ -97,7 +97,8 @@ async def _change_target(client: Client, options: argparse.Namespace) -> tuple[s
         raise BadRequest(f"the mirror {options.name} has no stored target", "give it one with --to")
     if former is None or former.address.startswith(S3) != (options.to or former.address).startswith(S3):
         former = Target(options.to)
-    return await client.mirrors.set_target(options.name, target_of(options, former), take_over=options.take_over)
+    target = target_of(options, former)
+    return await client.mirrors.set_target(options.name, target, take_over=options.take_over, new_disk=bool(options.to))
 
 
 async def change(client: Client, options: argparse.Namespace) -> int:

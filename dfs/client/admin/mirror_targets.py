@@ -129,11 +129,14 @@ def _buckets(names: Iterable[str]) -> tuple[str, ...]:
 
 def _keeps(folder: m.MirrorTarget) -> str:
     days = folder.keep_ms / 86_400_000
-    return f"The folder works. It keeps replaced and deleted files for {days:g} day{'s' * (days != 1)}."
+    return f"The folder keeps replaced and deleted files for {days:g} day{'s' * (days != 1)}."
 
 
 def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -> TargetTest:
-    messages = [_keeps(target) if target.is_folder else KEEPS_PAST[verdict.keeps_past], verdict.warning]
+    messages = [
+        f"The target works. {_keeps(target)}" if target.is_folder else KEEPS_PAST[verdict.keeps_past],
+        verdict.warning,
+    ]
     if target.is_encrypted:
         messages.append(ENCRYPTED)
     elif not target.is_folder:
@@ -238,20 +241,38 @@ class MirrorTargets(MirrorRecords):
             interval=None if stored.interval_ms is None else stored.interval_ms / 1000,
         )
 
-    async def set_target(self, name: str, target: Target, *, take_over: bool = False) -> tuple[str, ...]:
+    async def set_target(
+        self, name: str, target: Target, *, take_over: bool = False, new_disk: bool = False
+    ) -> tuple[str, ...]:
         """Test a target and store it for a mirror that exists, for example to change its keys.  What the target has is
         not copied again.  If the test fails, nothing changes.  Returns sentences for the owner.
 
         :param target: without a ``secret_key``, the stored one stays, if the service and the access key do.
         :param take_over: as for :meth:`set_up`.
+        :param new_disk: prepare the disk that is mounted at the mirror's folder now.  Otherwise that folder is neither
+            tested nor touched, so its disk may be away.
         """
         found = await self.find(name)
         stored, secrets = stored_form(target)
         if (former := found.details.target) is not None:
             stored = evolve(stored, is_encrypted=former.is_encrypted)
+            if former.is_folder and stored.address == former.address and stored.machine in ("", former.machine):
+                stored = evolve(stored, machine=former.machine, folder_id=former.folder_id)
+                if not (new_disk or take_over):
+                    return await self._change_folder(found, stored, former)
         stored, test = await self._prepare(name, found.mirror.folder, stored, secrets, take_over, is_new=False)
         await self._change(m.ConfigureMirror, name, None, stored, secrets, test.machine, (), ())
         return *test.messages, _who_copies(name, test.machine)
+
+    async def _change_folder(
+        self, found: m.MirrorLag, folder: m.MirrorTarget, former: m.MirrorTarget
+    ) -> tuple[str, ...]:
+        """Store other settings for the same folder.  A consent to take it over stays until a round has used it."""
+        if found.mirror.position <= found.details.edition:
+            folder = evolve(folder, former_owner=former.former_owner)
+        name = found.mirror.name
+        await self._change(m.ConfigureMirror, name, None, folder, m.TargetSecrets(), found.details.machine, (), ())
+        return (_keeps(folder),)
 
     async def leave_out(self, name: str, buckets: Iterable[str] = (), *, include: Iterable[str] = ()) -> None:
         """Have a mirror of all buckets leave some out, or ``include`` them again.  The target keeps what it has of a

@@ -40,6 +40,8 @@ def _refused(code: int, message: str, hint: str) -> TargetVerdict:
 
 
 async def _probe_folder(setup: Setup, target: MirrorTarget, prepares: bool) -> TargetVerdict:
+    if target.folder_id:  # the mirror has had a disk at this folder
+        await removable.check_mounted(setup, target.address)
     async with setup.folder_cluster() as client:
         was_ready, warning = await removable.prepare(setup, client, target.address, is_trial=not prepares)
     verdict = TargetVerdict(keeps_past=True, warning=cut_text(warning))

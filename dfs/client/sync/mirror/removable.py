@@ -12,7 +12,7 @@ from contextlib import suppress
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, PermissionDenied
 from dfs.client.sync.directory.drives import Drives
-from dfs.client.sync.directory.volume import DiskAway, holding
+from dfs.client.sync.directory.volume import DiskAway, holding, is_marked
 from dfs.client.sync.mirror.locations import Location, directory_of, directory_service
 from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
 from dfs.disk.errors import DiskError, NotFound
@@ -35,6 +35,14 @@ async def prepare(setup: Setup, client: BaseClient, path: str, is_trial: bool = 
     async with directory_service(setup, path) as service:
         warning = await service.run(_objection, setup.drives, service.url, disks)
         return await service.prepare(is_trial), warning
+
+
+async def check_mounted(setup: Setup, path: str) -> None:
+    """Raises CommandFailed if a folder that has held a backup is now an ordinary one of the system's disk."""
+    drives = setup.drives
+    async with directory_service(setup, path) as service:
+        if (await service.run(drives.mount_of, path)).point == "/" and not await service.run(is_marked, drives, path):
+            raise CommandFailed(f"no disk is mounted at {path}", "mount it, or choose another folder")
 
 
 def _device_of(drives: Drives, path: str) -> int | None:

@@ -13,7 +13,7 @@ from dfs.cli.commands.status import mirror_line
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import clusters as command
 from dfs.cli.parse import parse
-from dfs.client.errors import HistoryGone, Unavailable
+from dfs.client.errors import BadRequest, HistoryGone, Unavailable
 from dfs.client.mirrors import Target
 from dfs.client.sync import calls, sender
 from dfs.client.sync.directory import names
@@ -199,12 +199,30 @@ class CommandTests(UsbCase):
 
         unknown_mount_point.patch()
         self.socket.plug_in(self.disk)
-        self.do(self.fs.mirrors.set_target("m", target))
+        self.mirror("change m --to /mnt/usb/backup")
         self.mirror("run m --once")
         self.socket.pull()
         self.put("new")
         self.assertIn("system's disk", self.refusal(Unavailable, "run m --once"))
         self.assertEqual(self.status().disk, "absent")
+
+    def test_change_while_away(self):
+        """Settings can be changed without the disk.  Its mount point stays empty, although no fstab names it."""
+        self.patch(calls, "Setup", partial(Setup, drives=self.socket))
+        self.patch(self.socket, "lacks_its_disk", lambda path: False)
+        self.mirror("change m --to /mnt/usb")
+        self.socket.pull()
+        self.mirror("change m --keep 3d")
+        self.assertEqual((self.do(self.fs.mirrors.target("m")).keep, self.socket.is_mount_point_empty), (3 * DAY, True))
+        self.assertIn("no disk is mounted", self.refusal(BadRequest, "change m --to /mnt/usb"))
+        self.assertTrue(self.socket.is_mount_point_empty)
+
+        self.socket.plug_in(self.disk)
+        self.mirror("run m --once")
+        self.socket.plug_in(self.socket.new_disk())
+        self.mirror("change m --to /mnt/usb")
+        self.mirror("run m --once")
+        self.mirror("check m")
 
     @slow
     def test_status(self):
