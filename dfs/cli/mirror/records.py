@@ -85,13 +85,13 @@ async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime
         if options.to:
             lines, fields = await _add_to_target(client, options, key, on_tested)
         else:
-            await client.mirrors.add_all(options.name, key=key, user=options.user, alarm_after=options.alarm_after)
+            await client.mirrors.add_all(
+                options.name, key=key, user=options.user, alarm_after=options.alarm_after, leave_out=options.leave_out
+            )
     except Exception as error:
         if is_new and (isinstance(error, REFUSALS) or not is_sent):
             os.unlink(path)  # it opens nothing, and could be taken for the key of a mirror that exists
         raise
-    if options.leave_out and not options.to:
-        await client.mirrors.leave_out(options.name, options.leave_out)
 
     but = f", without {', '.join(map(folder_title, options.leave_out))}" if options.leave_out else ""
     lines.insert(0, _added(options, f"all buckets and users{but}"))

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from attrs import evolve, field, frozen
 
-from dfs.client.admin.mirrors import ALARM_AFTER, MirrorRecords
+from dfs.client.admin.mirrors import ALARM_AFTER, MirrorRecords, top_folders
 from dfs.client.folders import under
 from dfs.client.history import milliseconds
 from dfs.client.names import check_name
@@ -117,16 +117,6 @@ def _check_endpoint(text: str) -> None:
         raise BadRequest(f"{text!r} is not the URL of a service", hint)
 
 
-def _buckets(names: Iterable[str]) -> tuple[str, ...]:
-    """The top folders of these buckets.  ``/`` stands for the files outside buckets.  Raises BadRequest."""
-    names = (names,) if isinstance(names, str) else tuple(names)
-    for name in names:
-        check_name(name or "/")
-    if len(names) > m.MAX_LEFT_OUT:
-        raise BadRequest(f"a mirror leaves at most {m.MAX_LEFT_OUT} buckets out", "mirror single buckets instead")
-    return tuple(under(name.removesuffix("/")) for name in names)
-
-
 def _keeps(folder: m.MirrorTarget) -> str:
     days = folder.keep_ms / 86_400_000
     return f"The folder keeps replaced and deleted files for {days:g} day{'s' * (days != 1)}."
@@ -200,7 +190,7 @@ class MirrorTargets(MirrorRecords):
         for text in (name, "-" if folder is None else folder, user or "-"):
             check_name(text)
         stored, secrets = stored_form(target)
-        left_out = _buckets(leave_out)
+        left_out = top_folders(leave_out)
         if folder is not None and (left_out or key or encrypt):
             raise BadRequest("only a mirror of all buckets has a backup key, is encrypted, or leaves buckets out")
         backup_key = None
@@ -279,7 +269,7 @@ class MirrorTargets(MirrorRecords):
         bucket that is left out.  ``/`` stands for the files outside buckets.
         """
         await self._change(
-            m.ConfigureMirror, name, None, None, m.TargetSecrets(), "", _buckets(buckets), _buckets(include)
+            m.ConfigureMirror, name, None, None, m.TargetSecrets(), "", top_folders(buckets), top_folders(include)
         )
 
     async def _prepare(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from dfs.client.context import Context
@@ -76,6 +76,16 @@ def unprotected_document(found: m.Unprotected) -> dict[str, Any]:
     return {"buckets": [{"folder": each.folder, "bytes": each.bytes} for each in found.buckets], "more": found.is_cut}
 
 
+def top_folders(names: Iterable[str]) -> tuple[str, ...]:
+    """The top folders of these buckets.  ``/`` stands for the files outside buckets.  Raises BadRequest."""
+    names = (names,) if isinstance(names, str) else tuple(names)
+    for name in names:
+        check_name(name or "/")
+    if len(names) > m.MAX_LEFT_OUT:
+        raise BadRequest(f"a mirror leaves at most {m.MAX_LEFT_OUT} buckets out", "mirror single buckets instead")
+    return tuple(under(name.removesuffix("/")) for name in names)
+
+
 class MirrorRecords:
     """The calls of ``fs.mirrors`` that only ask the metadata servers."""
 
@@ -93,18 +103,31 @@ class MirrorRecords:
             check_name(text)
         await self._change(m.AddMirror, name, under(folder), user, milliseconds(alarm_after))
 
-    async def add_all(self, name: str, *, key: str = "", user: str = "", alarm_after: float = ALARM_AFTER) -> str:
+    async def add_all(
+        self,
+        name: str,
+        *,
+        key: str = "",
+        user: str = "",
+        alarm_after: float = ALARM_AFTER,
+        leave_out: Iterable[str] = (),
+    ) -> str:
         """Add a mirror of all buckets, present and future, with their settings and the users.  Returns the backup key.
         The cluster does not keep it, and the users cannot be restored without it, so store it in another place.
 
         :param key: the backup key of an earlier mirror.  By default a new one is made.
         :param user: who may run it besides admins.  This user needs the rights to read and list all names.
+        :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         """
         from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
 
         check_name(user or "-")
         chosen = chosen_key(key, False, self._context.runtime.entropy)
-        await self._change(m.AddMirror, name, m.ALL_BUCKETS, user, milliseconds(alarm_after), chosen.public_key)
+        fields = m.ALL_BUCKETS, user, milliseconds(alarm_after), chosen.public_key
+        if left_out := top_folders(leave_out):  # in one request, so that no refusal leaves a mirror that copies them
+            await self._change(m.ConfigureMirror, name, m.NewMirror(*fields), None, m.TargetSecrets(), "", left_out, ())
+        else:
+            await self._change(m.AddMirror, name, *fields)
         return chosen.line()
 
     async def unprotected(self) -> m.Unprotected:
