@@ -7,12 +7,15 @@ directory stays with its file system.  So every path of a store begins with ``/p
 
 from __future__ import annotations
 
+import errno
 import os
 import pwd
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, Protocol
 
+from dfs.client.health.words import shell_word
+from dfs.disk.errors import DiskError
 from dfs.disk.file_systems import Mount, is_within, listed_in_fstab, mount_of, read_mount_table
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk, translated
@@ -73,11 +76,14 @@ def _user_name(number: int) -> str:
         return f"'#{number}'"
 
 
-def rights_hint(path: str) -> str:
-    """The advice for a directory that this process may not use."""
+def rights_hint(path: str, error: DiskError) -> str:
+    """The advice for a directory that this process may not use, or may not make."""
+    if error.errno == errno.EROFS:
+        return "repair the file system, and mount it writable"
     user = _user_name(os.geteuid())
-    give = f"`sudo chown -R {user} {path}`, or on exFAT the mount option uid={user}"
-    return f"run the command as the folder's owner, or give the folder to {user} with {give}"
+    word = shell_word(path)
+    give = f"`sudo mkdir -p {word}; sudo chown -R {user} {word}`, or on exFAT with the mount option uid={user}"
+    return f"give the folder to {user} with {give}"
 
 
 def is_unmounted(path: str, mount_point: str, expected: set[str]) -> bool:

@@ -265,9 +265,9 @@ class DirectoryService(Service):
 
         self._end_session(error)  # after a failed write, what is cached may not be on the disk
         if isinstance(error, ReadOnly):
-            hint = (
-                "repair the file system, and mount it writable" if error.errno == errno.EROFS else rights_hint(self.url)
-            )
+            hint = rights_hint(self.url, error)
+            if error.errno != errno.EROFS:
+                hint = f"run the command as the folder's owner, or {hint}"
             return Unavailable(f"dfs may not use {self.url}: {error.reason}", hint)
         try:
             with volume.holding(self._drives, self.url) as held:

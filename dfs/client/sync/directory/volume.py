@@ -117,7 +117,7 @@ def prepare(drives: Drives, path: str, mark: Mark | None) -> bool:
             with holding(drives, path) as held:
                 _try_to_write(held)
     except ReadOnly as error:
-        raise CommandFailed(f"dfs may not write to {path}: {error.reason}", rights_hint(path)) from error
+        raise CommandFailed(f"dfs may not write to {path}: {error.reason}", rights_hint(path, error)) from error
     except NotFound as error:
         raise CommandFailed(f"there is no folder {path}", "mount the disk, or check the path") from error
     except DiskError as error:

@@ -1,5 +1,7 @@
 """The commands of `dfs mirror` with a folder on a simulated USB disk as the target."""
 
+import errno
+import os
 import subprocess
 import sys
 from functools import partial
@@ -21,6 +23,7 @@ from dfs.client.sync.directory.service import HANG
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.test.test_lost import lose_files
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
+from dfs.disk.errors import ReadOnly
 from dfs.metaserver.background import feed_readers
 from dfs.protocol import messages as m
 from dfs.simulation.mirror.usb import UsbSocket
@@ -119,6 +122,17 @@ class CommandTests(UsbCase):
         self.socket.plug_in(other := self.socket.new_disk())
         self.assertIn("has no backup of dfs", self.refusal(Unavailable, f"{RUN} --once"))
         self.assertEqual((other.list_folder("/mnt/usb"), self.socket.is_mount_point_empty), ([], True))
+
+    def test_no_rights(self):
+        """The advice for a folder that cannot be made works although it is missing, and fits a read-only disk."""
+        for number, advice in ((errno.EACCES, "sudo mkdir -p /mnt/usb/backup;"), (errno.EROFS, "mount it writable")):
+
+            def refuse(path, number=number):
+                raise ReadOnly(path, os.strerror(number), number)
+
+            self.patch(self.disk, "make_folders", refuse)
+            error = self.assertRaises(CommandFailed, self.world.run_until, self.begin(f"{RUN} --once"), 300)
+            self.assertIn(advice, error.hint)
 
     def test_disks_in_turn(self):
         """A disk that has missed rounds gets their changes and their deletes."""
