@@ -10,7 +10,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import KeepPlace
 from dfs.metaserver.healing import trimmer
 from dfs.metaserver.healing.scans import SWEEP
-from dfs.metaserver.healing.sweeps import RESWEEP_INTERVAL, begin_if_due
+from dfs.metaserver.healing.sweeps import PROMPT_PERIOD, begin_if_due
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables import schema
@@ -32,7 +32,7 @@ async def round(leader: Leader) -> bool:
 
     if sweeps.walk is None:
         sweeps.walk = sweeps.kept = await services.database.read_stale(schema.WALKS.get, Walker.SWEEP) or WalkRecord()
-        sweeps.kept_at = sweeps.new_at = services.seconds()
+        sweeps.kept_at = services.seconds()
         sweeps.go_on_with(sweeps.walk)
 
     walk = sweeps.walk
@@ -76,10 +76,17 @@ async def _begun(leader: Leader, walk: WalkRecord, views: tuple[NodeView, ...]) 
         return walk
     first_unfinished = await leader.first_unfinished.read_stale()
     now = leader.services.seconds()
-    stored = head.generation, head.chunks
-    wants_new = stored != sweeps.stored and now >= sweeps.new_at + RESWEEP_INTERVAL
+    if leader.allocation.has_avoided:
+        leader.allocation.has_avoided = False
+        sweeps.prompt_until = now + PROMPT_PERIOD
+
+    stored = head.generation, head.chunks, first_unfinished
+    wants_new = sweeps.wants_new(stored, now)
     must_rest = sweeps.rest.left(now) > 0
-    walk, begins = begin_if_due(walk, views, leader.now_ms(), first_unfinished, wants_new, must_rest)
+    walk, begins = begin_if_due(
+        walk, views, leader.now_ms(), first_unfinished, wants_new, must_rest, sweeps.has_repaired
+    )
+    sweeps.has_repaired = False
     if begins:
         if not walk.at:
             sweeps.all_began = now

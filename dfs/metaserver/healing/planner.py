@@ -450,6 +450,7 @@ class Planner:
     def _begin_copy(self, key: Key, copy: Copy, now: float) -> Copy:
         self._forget(key)
         self._next_job += 1
+        self.sweeps.has_repaired |= copy.urgency <= Need.LEAVING
         self._pending.begin(key, copy, now)
         self._streams.begin(copy, now, self._idle.living)
         return copy

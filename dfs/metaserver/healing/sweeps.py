@@ -3,8 +3,9 @@
 The sweep of the chunks has its place in the tables (dfs.metaserver.background.sweep).  It reads
 
 - all chunks when a node joins, comes back from the dead or changes its rack, and as a rare routine;
-- the new chunks once an hour, if there are several racks, because a writer may have had to avoid one;
-- the chunks that were stored or swept while a rack was silent or full, when a rack can take chunks again.
+- the new chunks, if there are several racks, because a writer may have had to avoid one.  That happens once an hour,
+  after an election, and within seconds after an upload has avoided a node;
+- the chunks that were stored, repaired or swept while a rack was silent or full, when a rack can take chunks again.
 
 The sweep for surplus replicas reads only the table of over-replicated chunks: after an election, when a queue has
 overflowed, and hourly while it finds any.  Pure.
@@ -27,6 +28,8 @@ from dfs.runtime.rest import Rest
 
 PAGE_PAUSE = 0.2  # seconds between two pages
 RESWEEP_INTERVAL = 3600.0  # seconds until the new chunks, or the surplus replicas, are swept again
+PROMPT_INTERVAL = 10.0  # the same for the new chunks, for PROMPT_PERIOD seconds after an upload has avoided a node
+PROMPT_PERIOD = 300.0
 
 
 @define
@@ -39,7 +42,10 @@ class Sweeps:
     :ivar has_met_surplus: some were found since the last sweep for them began.  Their trims may fail.
     :ivar walk: the record of the sweep of the chunks; None until it was read.  ``kept`` is what the tables have of it,
         since the time ``kept_at``.
-    :ivar stored: the last generation and the number of chunks when the last sweep began, at the time ``new_at``.
+    :ivar stored: the last generation, the number of chunks and the first unfinished file when the last sweep began, at
+        the time ``new_at``.  None before the first sweep of this leadership.
+    :ivar prompt_until: a sweep that begins before this time is followed by another after PROMPT_INTERVAL.
+    :ivar has_repaired: a missing piece was ordered since the nodes were last looked at.
     :ivar all_began: when the sweep of all chunks began that is under way.  ``rest`` follows from that.
     """
 
@@ -50,8 +56,10 @@ class Sweeps:
     walk: WalkRecord | None = None
     kept: WalkRecord | None = None
     kept_at: float = 0.0
-    stored: tuple[int, int] = (0, 0)
+    stored: tuple[int, int, int] | None = None
     new_at: float = 0.0
+    prompt_until: float = 0.0
+    has_repaired: bool = False
     all_began: float | None = None
     rest: Rest = field(factory=Rest)
     _surplus_at: float = 0.0
@@ -81,6 +89,11 @@ class Sweeps:
             self._is_for_missed = self.has_missed_surplus
             self.has_missed_surplus = self.has_met_surplus = False
 
+    def wants_new(self, stored: tuple[int, int, int], now: float) -> bool:
+        """Whether it is time for a sweep of the new chunks."""
+        interval = PROMPT_INTERVAL if self.new_at < self.prompt_until else RESWEEP_INTERVAL
+        return self.stored is None or (stored != self.stored and now >= self.new_at + interval)
+
     def go_on_with(self, walk: WalkRecord) -> None:
         """Resume the sweep of the chunks at the position in this record, unless it is running and still before that."""
         if walk.stage is Stage.WALKING:
@@ -99,6 +112,7 @@ def begin_if_due(
     first_unfinished: int,
     wants_new: bool,
     must_rest: bool = False,
+    has_repaired: bool = False,
 ) -> tuple[WalkRecord, bool]:
     """Decide whether a sweep of the chunks begins, given the present nodes.  Returns the updated record, and that
     decision.
@@ -106,6 +120,7 @@ def begin_if_due(
     :param first_unfinished: see dfs.metaserver.tables.walks.
     :param wants_new: it is time for a sweep of the new chunks.
     :param must_rest: the routine sweep of all chunks has to wait.
+    :param has_repaired: chunks of any age may have got a new piece since the last call.
     """
     known = walk.sweep or SweepRecord()
     staying = [view for view in views if view.state not in (NodeState.DEAD, *LEAVING)]
@@ -133,11 +148,11 @@ def begin_if_due(
         due_ms = now_ms + ROUTINE_MS if is_routine_due else walk.due_ms
         walk = evolve(walk, stage=Stage.WALKING, at=at, due_ms=due_ms)
 
-    # What is stored or swept while a rack takes no chunks is owed another sweep.
+    # What is stored, repaired or swept while a rack takes no chunks is owed another sweep.
     if len(racks) < 2 or all(map(usable.has, racks)):
         owed = None
     else:
-        places = [known.new_from]
+        places = [b"" if has_repaired else known.new_from]
         if walk.stage is Stage.WALKING:
             places.append(walk.at)
         if owed is not None:

@@ -2,26 +2,25 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from dfs.client.health import SiteSurvival
+from dfs.protocol.redundancy import machines_survived
 from dfs.simulation.serve.holdings import gives_file
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.serve.rest import POLL_INTERVAL, REST_TIMEOUT, VOTERS
 
 
-async def check_sites(owner: Owner, awaits_old_files: bool = False) -> None:
-    """Check that the members and a new file are spread over the sites, and that status promises no more than the drives
-    hold.  Raises AssertionError or DFSError.
-
-    :param awaits_old_files: all files must be spread too.  After a cut link or a dead disk that may take an hour.
+async def check_sites(owner: Owner) -> None:
+    """Wait until status promises what the sites allow, and compare that with the drives and the members.  Raises
+    AssertionError or DFSError.
     """
-    with_disks = {machine.site for machine in owner.machines if machine.data_paths}
-    if len(with_disks) < 2:
+    disks = Counter(machine.site for machine in owner.machines for _ in machine.data_paths)
+    if len(disks) < 2:
         return
     sites = sorted({machine.site for machine in owner.machines})
-    assert await owner.store(owner.machines[0], b"sites"), "the cluster is at rest, but takes no upload"
-    newest = list(owner.ledger.files.values())[-1]
-    promised = await _await_promise(owner, int(awaits_old_files), min(VOTERS, len(sites)) - 1)
+    promised = await _await_promise(owner, [*disks.values()], len(sites))
 
     async with owner.client() as client:
         listed = {info.file_id async for info in client.list("")}
@@ -32,7 +31,6 @@ async def check_sites(owner: Owner, awaits_old_files: bool = False) -> None:
         pieces = owner.ledger.holdings(drive for machine in left for drive in machine.drives.values()).replicas
         has_files = all(gives_file(pieces, file) for file in files)
         has_majority = 2 * _members_on(left) > _members_on(owner.machines)
-        assert gives_file(pieces, newest), f"all copies of a new file are at the site {site!r}"
         assert has_files or not promised.files, f"files would be lost with the site {site!r}, and status denies it"
         assert has_majority or not promised.without_pause, f"dfs would stop without {site!r}, and status denies it"
 
@@ -41,13 +39,20 @@ def _members_on(machines: list[ServedMachine]) -> int:
     return sum(len(machine.launcher.members()) for machine in machines)
 
 
-async def _await_promise(owner: Owner, files: int, names: int) -> SiteSurvival:
-    """Return what status says of the sites, once the files and their names survive the loss of so many."""
+async def _await_promise(owner: Owner, disks: list[int], sites: int) -> SiteSurvival:
+    """Return what status says of the sites, once copies and members have moved to them.
+
+    :param disks: how many each site has that stores files.
+    :param sites: how many there are, with that of a witness.
+    """
     end = owner.world.clock.now + REST_TIMEOUT
     while True:
         health = await owner.health()
         promised = health.survives.sites if health and health.survives and not health.counted_ago else None
-        if promised and promised.files >= files and promised.names >= names:
-            return promised
+        if promised and health and health.room:
+            files = min(1, machines_survived(health.room.scheme, disks))
+            service = files if sites >= VOTERS else 0
+            if promised.files >= files and promised.without_pause >= service:
+                return promised
         assert owner.world.clock.now < end, f"the cluster does not spread over its sites: {promised}"
         await owner.sleep(POLL_INTERVAL)

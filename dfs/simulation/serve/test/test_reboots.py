@@ -9,7 +9,7 @@ from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.simulation.serve import reboots
 from dfs.simulation.serve.launcher import DEAD_AFTER, MACHINE_WAIT
-from dfs.simulation.serve.test.test_recovery import ONE, ServeCase
+from dfs.simulation.serve.test.test_recovery import ONE, TWO, ServeCase
 from dfs.simulation.world.dice import Dice
 
 FILES = 6
@@ -82,6 +82,45 @@ class StopTests(RebootCase):
             gone.start()
             self.wait(1.5 * DEAD_AFTER)
             self.assertEqual(self.pieces(files, gone), FILES)
+
+    def test_short_restart(self):
+        """A file that was stored on one machine gets a copy on the other, however soon that is back."""
+        _, gone = self.cluster(3, 1)
+        self.store()
+        for _ in range(3):
+            self.wait(2 * DEAD_AFTER + 0.7)
+            self.shut_down(gone)
+            file = self.store()
+            gone.start()
+            self.wait(2 * DEAD_AFTER)
+            self.assertEqual(self.pieces({file}, gone), 1)
+
+    def test_repair_meanwhile(self):
+        """What is repaired while a machine is stopped gets a copy on that machine after its return."""
+        _, gone = self.cluster(3, 2)
+        files = self.fill("three", Scheme.copies(3))
+        self.ask(lambda client: client.membership.transfer())  # the sweep of the new chunks gets past them
+        self.wait(2 * DEAD_AFTER)
+        gone.pull(TWO)
+        self.wait(DEAD_AFTER - 2)
+        self.shut_down(gone)
+        self.wait(2 * DEAD_AFTER)
+        gone.start()
+        self.wait(3 * DEAD_AFTER)
+        left = self.owner.ledger.holdings([gone.drives[ONE]]).replicas
+        self.assertEqual(files - {file_id for file_id, _ in left}, set())
+
+    def test_second_copy(self):
+        """A file that was acknowledged with one copy during a reboot has its second within seconds of the return."""
+        first, gone, _ = self.cluster(1, 1, 0)
+        self.wait(6 * DEAD_AFTER)
+        self.shut_down(gone)
+        file = self.store()
+        self.wait(2 * DEAD_AFTER)
+        self.assertEqual(self.pieces({file}, first, gone), 1)
+        gone.start()
+        self.wait(5.0)
+        self.assertEqual(self.pieces({file}, first, gone), 2)
 
     def test_machine_stays_away(self):
         """It is healed when the wait ends.  A change of the leader does not prolong that."""

@@ -16,7 +16,7 @@ class SiteTests(ServeCase):
     def test_home_burns_down(self):
         """Copies and members move to the new home, so the one with two machines may be lost."""
         first, second, third, _ = self.homes()
-        self.do(sites.check_sites(self.owner, awaits_old_files=True))
+        self.do(sites.check_sites(self.owner))
         first.cut_power()
         second.cut_power()
         self.wait()
@@ -40,7 +40,7 @@ class SiteTests(ServeCase):
     def test_false_promise(self):
         """The check fails if a machine is not where it says."""
         machines = self.homes()
-        self.do(sites.check_sites(self.owner, awaits_old_files=True))
+        self.do(sites.check_sites(self.owner))
         machines[3].site = machines[2].site
         self.assertIn(
             "status denies it", str(self.assertRaises(AssertionError, self.do, sites.check_sites(self.owner)))
