@@ -102,6 +102,11 @@ class SlowDisks:
             elif node not in times and now - case.seen_at >= PROBATION:  # a slow disk may seem to hang now and then
                 self._take_back(case)
 
+        if 2 * len(slow := self.slow) > len(times):  # uploads cannot avoid so many, so the probations end early
+            for node in slow:
+                if times.get(node, math.inf) < LONG_SYNC / 2:
+                    self._take_back(self._cases[node])
+
     def _review_one(self, node: int, own: float, usual: float, is_busy: bool, now: float) -> None:
         case = self._cases.get(node)
         if case is not None and case.is_slow:

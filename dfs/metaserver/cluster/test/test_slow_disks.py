@@ -47,6 +47,11 @@ class SlowDisksTests(SynchronousTestCase):
         self.assertEqual(self.after(3, ONE_SLOW), [0])
         self.assertEqual(self.after(1, (2.0, 2.0, 2.0)), [])
 
+    def test_disks_take_turns(self) -> None:
+        """A disk's probation ends early if most disks would be slow, so that uploads can avoid the one that is."""
+        self.after(5, ONE_SLOW)
+        self.assertEqual(self.after(5, (FAST, 2.0, FAST)), [1])
+
     def test_busy(self) -> None:
         """A disk that a heal fills does not become slow.  One that is slow stays so while its copies are made up."""
         self.assertEqual(self.after(600, ONE_SLOW, busy=[0]), [])
