@@ -1,5 +1,7 @@
 """Homes behind a VPN, each a site."""
 
+from dfs.metaserver.background import sweep
+from dfs.protocol.redundancy import Scheme
 from dfs.simulation.serve import sites
 from dfs.simulation.serve.test.test_recovery import ServeCase
 from dfs.test.marks import slow
@@ -35,6 +37,19 @@ class SiteTests(ServeCase):
             witness.start()
             self.wait()
             self.assertEqual(self.do(self.owner.health()).survives.sites.without_pause, survived)
+
+    @slow
+    def test_spread_after_a_trim(self):
+        """A chunk whose surplus copy hid that it lies at one site is spread after the trim, without a sweep."""
+        self.patch(sweep, "begin_if_due", lambda walk, *_: (walk, False))
+        self.owner.sites = iter("ab")
+        self.machine(3)
+        file = self.store()
+        (drive,) = self.machine(1).drives.values()
+        self.assertNotIn((file, 0), self.owner.ledger.holdings([drive]).replicas)
+        self.ask(lambda client: client.folders.set_redundancy("", Scheme.copies(2)))
+        self.wait()
+        self.assertIn((file, 0), self.owner.ledger.holdings([drive]).replicas)
 
     @slow
     def test_false_promise(self):
