@@ -11,6 +11,7 @@ and never comes first.  A command is offered only where it would be accepted.
 from __future__ import annotations
 
 import shlex
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from posixpath import dirname
 
@@ -244,6 +245,17 @@ def use_small_machines(layout: Layout, capacity: Capacity) -> list[Advice]:
     is_limited = 2 * min(capacity.fits, capacity.machine_safe or 0) < capacity.fits_in_all
     hosts = small_machines(layout) if is_limited and layout.starter is Starter.SERVE else []
     return [use_small_machine(host, layout, capacity) for host in hosts[:MAX_NAMED]]
+
+
+def scheme_without(full: Sequence[Disk], layout: Layout) -> list[Advice]:
+    """Advise a scheme that survives the loss of a machine without the ``full`` disks, if there is one."""
+    machines = [*Counter(disk.host for disk in layout.disks if disk.is_working and disk not in full).values()]
+    scheme = safe_scheme(machines)
+    if not machines_survived(scheme, machines):
+        return []
+    text = f"Or change to {scheme}, which survives that on the other disks, at {scheme.overhead:.2f} times the size."
+    reason = "Stored files would be converted too. This shows whether they fit."
+    return [Advice(text, reason, (("dfs", "redundancy", "/", scheme.word, "--dry-run"),))]
 
 
 def keep_trash(facts: Facts, cause: TrashCause) -> tuple[Advice, ...]:

@@ -177,6 +177,15 @@ def has_one_disk_left(facts: Facts) -> bool:
     return is_alone and facts.write_quorum == 1 < facts.scheme.pieces
 
 
+def full_beside_one(facts: Facts) -> list[Disk]:
+    """The full disks, if uploads go on with one copy because only one other disk has free space."""
+    disks = facts.layout.disks
+    full = [disk for disk in disks if disk.is_working and disk.has_reported and not disk.free]
+    others = [disk for disk in disks if (disk.is_working or disk.is_in_doubt) and disk not in full]
+    is_alone = len(others) == 1 and others[0].is_working
+    return full if is_alone and facts.write_quorum == 1 < facts.scheme.pieces else []
+
+
 def is_full(facts: Facts) -> bool:
     """Whether uploads are refused for lack of space."""
     alarmed = {alarm.subject for alarm in facts.alarms if alarm.kind == ProblemKind.METADATA_SPACE}

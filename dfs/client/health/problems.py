@@ -14,7 +14,14 @@ from attrs import evolve
 
 from dfs.client.health import advice
 from dfs.client.health.answer import Advice, Capacity, Problem, Tone
-from dfs.client.health.capacity import has_one_disk_left, has_too_few_disks, is_full, limiting_disks, room_sentences
+from dfs.client.health.capacity import (
+    full_beside_one,
+    has_one_disk_left,
+    has_too_few_disks,
+    is_full,
+    limiting_disks,
+    room_sentences,
+)
 from dfs.client.health.facts import OF_A_START, Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.outages import NOT_SERVED, problem_of, root_cause
@@ -384,6 +391,11 @@ class _Finder:
             effect = f"Only one {layout.noun} is left. If it fails too, these files are lost."
             todo = (advice.regain_quorum(layout),)
             yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "New files get only one copy.", effect, todo)
+        elif (full := full_beside_one(facts)) and not is_full(facts):
+            effect = layout.sentence(full, "is full", "are full")
+            effect += f" If the last {layout.noun} with free space fails, these files are lost."
+            todo = (advice.add_disk(layout, reason="dfs then makes the missing copies."),)
+            yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "New files get only one copy.", effect, todo)
 
     def _full(self) -> Iterator[Problem]:
         """The problem of full or nearly full disks.  Both are one problem, so that getting worse does not look like its
@@ -434,7 +446,8 @@ class _Finder:
         fits = format_size(self._capacity.fits_in_all)
         effect = f"New files would not survive the loss of a machine. About {fits} more fit on the other disks."
         add = advice.add_disk(layout, f"Add a disk to {layout.machine_name(host)}.", "dfs then spreads the files.")
-        todo = (add, *advice.use_small_machines(layout, self._capacity))
+        scheme = advice.scheme_without(full, layout)
+        todo = (add, *scheme, *advice.use_small_machines(layout, self._capacity))
         yield Problem(Kind.FULL, host, Tone.DOUBT, summary, effect, todo, tuple(disk.name for disk in full))
 
     def _trash(self) -> Iterator[Problem]:

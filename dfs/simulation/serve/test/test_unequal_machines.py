@@ -115,6 +115,36 @@ class SmallMachineTests(UnequalCase):
         self.wait(DEAD_AFTER)
         self.assertEqual((self.health().room.quorum, self.health().can_upload), (2, False))
 
+    @slow
+    def test_one_copy_beside_a_full_disk(self):
+        """Single copies are a new problem at once, and get their second copy when there is space."""
+        nas = self.machine(2)
+        small, _ = nas.drives.values()
+        small.files.fill(60 << 20)
+        self.wait(DEAD_AFTER)
+        self.assertEqual(self.health().verdict.headline, "New files get only one copy.")
+        self.assertIn("is full", self.health().verdict.detail)
+        file = self.store()
+        self.wait()
+        self.assertNotIn((file, 0), self.owner.ledger.holdings([small]).replicas)
+
+        small.files.volume.foreign = 0
+        self.wait(2 * DEAD_AFTER)
+        self.assertIn((file, 0), self.owner.ledger.holdings([small]).replicas)
+        self.assertEqual(self.health().problems, ())
+
+    @slow
+    def test_scheme_for_the_other_machines(self):
+        """If a full machine leaves 4+2 on two machines, status names a scheme that survives either."""
+        for _ in range(3):
+            self.do(self.owner.add_machine(3))
+        self.wait()
+        self.ask(lambda client: client.folders.set_redundancy("", Scheme(4, 2)))
+        self.fill(self.owner.machines[-1], 50 << 20)
+        (problem,) = self.health().problems
+        commands = [command for each in problem.advice for command in each.commands]
+        self.assertIn(("dfs", "redundancy", "/", "2+2", "--dry-run"), commands)
+
 
 class WitnessTests(UnequalCase):
     def voters(self):
