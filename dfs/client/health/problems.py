@@ -364,7 +364,8 @@ class _Finder:
         coding = self._facts.coding
         layout = self._layout
         singles = self._take("", Kind.HEALING)
-        if is_explained or any(disk.repair_in is not None for disk in layout.disks):  # the machine may end it
+        is_awaited = any(disk.repair_in is not None for disk in layout.disks)
+        if is_explained or is_awaited or any(map(layout.is_in_maintenance, layout.machines)):  # its return may end it
             return
         is_silent = any(disk.is_down and not disk.is_lost for disk in layout.disks)  # it may be all that is in the way
         if healing is not None and (healing.aside or singles) and self._can_read is not False:

@@ -57,7 +57,9 @@ def verdict(facts: Facts, health: Health) -> Verdict:
     if shortage and facts.healing is not None:
         headline = "Some files would not survive a lost disk." if facts.healing.single else LESS_SAFE
         counts = "" if _is_coded(facts) else shortage
-        return Verdict(Tone.MISSING, headline, joined(counts, _progress(facts), readable, *doubt[:1]))
+        return Verdict(
+            Tone.MISSING, headline, joined(counts, _progress(facts), readable, *doubt[:1], _single_copies(facts))
+        )
     if doubt:
         return Verdict(Tone.DOUBT, doubt[0], joined(readable, *doubt[1:]))
     headline, detail = _protection(facts, health.survives, tells_stop=False)
@@ -188,9 +190,12 @@ def _stopped(facts: Facts) -> tuple[str, ...]:
     groups = facts.census.groups if facts.census else ()
     is_exposed = any(group.scheme.parity and group.sure == group.scheme.data for group in groups)
     risk = "Meanwhile some files have no copy or shard to spare." if is_exposed else ""
-    is_alone = sum(disk.is_working for disk in layout.disks) == facts.write_quorum == 1
-    single = "New files get only one copy." if is_alone and facts.scheme.parity else ""
-    return headline, _countdown(facts), risk, single
+    return headline, _countdown(facts), risk, _single_copies(facts)
+
+
+def _single_copies(facts: Facts) -> str:
+    is_alone = sum(disk.is_working and disk.free > 0 for disk in facts.layout.disks) == facts.write_quorum == 1
+    return "New files get only one copy." if is_alone and facts.scheme.parity else ""
 
 
 def _doubt(facts: Facts) -> tuple[str, ...]:
@@ -213,7 +218,7 @@ def _doubt(facts: Facts) -> tuple[str, ...]:
         return "The copies are being counted.", "A disk or a metadata server has just joined or left."
     if resting := layout.in_state(NodeState.MAINTENANCE):
         detail = "The data there may be unreachable. It is not replaced until the maintenance ends."
-        return layout.sentence(resting, "is in maintenance", "are in maintenance"), detail
+        return layout.sentence(resting, "is in maintenance", "are in maintenance"), detail, _single_copies(facts)
     return ()
 
 

@@ -32,7 +32,7 @@ def _singles(leader: Leader) -> dict[str, str]:
     work = leader.repair_planner.work()
     if not debt.single or not work.unplaceable or work.backlog or work.copying:
         return {}
-    if leader.services.roster.stopped:  # the server for another copy is expected back
+    if leader.services.roster.away():  # the server for another copy is expected back
         return {}
     return {"": f"chunks with a single copy and no server for another: {debt.single} ({work.reason})"}
 

@@ -119,6 +119,7 @@ class Roster:
         self.changed: set[int] = set()
         self.full: set[int] = set()
         self.stopped: set[int] = set()
+        self._in_maintenance: set[int] = set()
         self.bad_paths: dict[int, dict[int, int]] = {}
         self.slow: set[int] = set()
         self.slow_disks: frozenset[int] = frozenset()
@@ -165,10 +166,12 @@ class Roster:
         if entry is not None and life is not None:
             entry.life = life
 
-        if entry is not None and entry.life.is_awaited and record.standing == Standing.MAINTENANCE:
-            self.stopped.add(number)
-        else:
-            self.stopped.discard(number)
+        self.stopped.discard(number)
+        self._in_maintenance.discard(number)
+        if entry is not None and record.standing == Standing.MAINTENANCE:
+            self._in_maintenance.add(number)
+            if entry.life.is_awaited:
+                self.stopped.add(number)
 
     def forget(self, number: int) -> None:
         """Drop a node that is no longer in the tables."""
@@ -177,6 +180,7 @@ class Roster:
         self._entries.pop(number, None)
         self.full.discard(number)
         self.stopped.discard(number)
+        self._in_maintenance.discard(number)
         self._reports.pop(number, None)
         self.bad_paths.pop(number, None)
         self.distances.forget(number)
@@ -210,16 +214,22 @@ class Roster:
         """The nodes of a machine that are not recorded as dead."""
         return frozenset(self._machines.get(host, ()))
 
+    def away(self) -> set[int]:
+        """The nodes that are stopped, or whose whole machine the owner has put into maintenance."""
+        return self.stopped.union(*(nodes for nodes in self._machines.values() if nodes <= self._in_maintenance))
+
     def survivors(self) -> int | None:
-        """How many nodes are recorded neither as dead nor as stopped.  None if that holds for all nodes."""
-        living = sum(map(len, self._machines.values())) - len(self.stopped)
+        """How many nodes are neither recorded as dead nor :meth:`away`.  None if that holds for all nodes."""
+        living = sum(map(len, self._machines.values()))
+        if self._in_maintenance:
+            living -= len(self.away())
         return living if living < len(self._entries) else None
 
     def takers(self, wanted: int) -> int:
-        """How many of ``wanted`` copies the disks that are neither dead nor stopped can take.  Full disks count as if
+        """How many of ``wanted`` copies the disks that are neither dead nor away can take.  Full disks count as if
         they could, unless they are outgrown.
         """
-        living = {number for nodes in self._machines.values() for number in nodes} - self.stopped
+        living = {number for nodes in self._machines.values() for number in nodes} - self.away()
         others = living - self.full
         if len(others) >= wanted:
             return wanted
@@ -230,8 +240,8 @@ class Roster:
         return [self.size(self._entries[number]) for number in numbers]
 
     def size(self, entry: ChunkServerEntry) -> int:
-        """The bytes that a node holds once uploads have filled it."""
-        return entry.used + self.free_for_uploads(entry)
+        """The bytes that a node holds once uploads have filled it.  Before its first heartbeat the tables tell."""
+        return (entry.used or entry.record.bytes) + self.free_for_uploads(entry)
 
     def disks_with_space(self) -> list[int]:
         """For each machine, how many of its disks are not known to be full.  Dead ones count: they may return."""

@@ -277,8 +277,8 @@ class Leader:
         return tuple(self.view(number) for number in self.services.roster.numbers())
 
     def write_quorum(self, copies: int) -> int:
-        """How many disks must store a new chunk before it is acknowledged.  Dead disks lower this, those of a stopped
-        machine, and full ones that the others have outgrown.  A silent or slow disk still counts.
+        """How many disks must store a new chunk before it is acknowledged.  Dead disks lower this, those of a machine
+        that is stopped or in maintenance, and full ones that the others have outgrown.  A silent or slow disk counts.
         """
         config = self.services.config
         quorum = config.write_quorum.of(copies)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.cluster.roster import Roster
@@ -46,6 +47,14 @@ class RoomTests(SynchronousTestCase):
         for length, is_left in ((60_000, True), (CHUNK_SIZE, False)):
             roster.promise((1,), length)
             self.assertEqual(has_free_space(roster.view(1, NodeState.ALIVE), CHUNK_SIZE, is_upload=True), is_left)
+
+    def test_full_before_a_heartbeat(self) -> None:
+        """A full disk that has only registered does not pass for a small one, which would lower the write quorum."""
+        roster = Roster(1.0)
+        for number in (1, 2):
+            roster.recorded(number, evolve(NodeRecord("a", "h:1", "", bytes(16), 1, 0, 0, 0, 0), bytes=1 << 40))
+        roster.full.add(1)
+        self.assertEqual(roster.takers(2), 2)
 
     def test_short_appends(self) -> None:
         """Short appends are no streams, and a node counts as changed just when they take its room away."""

@@ -3,6 +3,7 @@
 from dfs.chunkserver.reports.members import Reporters
 from dfs.client.health import ProblemKind
 from dfs.metaserver.cluster.feature_level import FeatureLevel
+from dfs.metaserver.healing.planner import Planner
 from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.messages import NodeChange
 from dfs.protocol.redundancy import Scheme
@@ -97,17 +98,19 @@ class StopTests(RebootCase):
 
     def test_repair_meanwhile(self):
         """What is repaired while a machine is stopped gets a copy on that machine after its return."""
-        _, gone = self.cluster(3, 2)
-        files = self.fill("three", Scheme.copies(3))
+        _, gone = self.cluster(3, 3)
+        files = {file for folder in "abc" for file in self.fill(folder, Scheme.copies(3))}
         self.ask(lambda client: client.membership.transfer())  # the sweep of the new chunks gets past them
         self.wait(2 * DEAD_AFTER)
+        held = self.patch(Planner, "plan", lambda *_: [])
         gone.pull(TWO)
-        self.wait(DEAD_AFTER - 2)
+        self.wait(2 * DEAD_AFTER)
         self.shut_down(gone)
+        held.restore()
         self.wait(2 * DEAD_AFTER)
         gone.start()
         self.wait(3 * DEAD_AFTER)
-        left = self.owner.ledger.holdings([gone.drives[ONE]]).replicas
+        left = self.owner.ledger.holdings(drive for path, drive in gone.drives.items() if path != TWO).replicas
         self.assertEqual(files - {file_id for file_id, _ in left}, set())
 
     def test_second_copy(self):
@@ -183,6 +186,21 @@ class StopTests(RebootCase):
             else:
                 gone.start()
                 self.wait(2 * DEAD_AFTER)
+
+    def test_maintenance_before_the_stop(self):
+        """Uploads go on as after a plain stop, and the maintenance outlasts the reboot."""
+        other, gone, _ = self.cluster(1, 1, 0)
+        [disk] = self.disks(gone)
+        self.ask(lambda client: client.operator.change(disk.name, NodeChange.MAINTENANCE, 3600))
+        self.shut_down(gone)
+        self.assertTrue(self.do(self.owner.store(other, b"meanwhile")))
+        self.wait(DEAD_AFTER)
+        health = self.health()
+        self.assertEqual(health.problems, ())
+        self.assertIn("New files get only one copy.", health.verdict.detail)
+        gone.start()
+        self.wait(DEAD_AFTER)
+        self.assertEqual(self.disks(gone)[0].state, NodeState.MAINTENANCE)
 
     def test_older_member(self):
         """While a member may be of 0.6.0, the log gets nothing new.  The server is still out of placement at once."""
