@@ -47,11 +47,14 @@ class SlowDiskTests(ServeCase):
             self.assertLess(self.seconds_of(lambda: self.ask(self.owner.read_all)), QUICK)
         return disk
 
-    def copies(self, name):
+    def first_chunk(self, name):
         async def chunks(client):
             return [chunk async for chunk in client.chunks(await client.stat(name))]
 
-        return {replica.node for replica in self.ask(chunks)[0].replicas}
+        return self.ask(chunks)[0]
+
+    def copies(self, name):
+        return {replica.node for replica in self.first_chunk(name).replicas}
 
     @slow
     def test_three_disks(self):
@@ -80,9 +83,13 @@ class SlowDiskTests(ServeCase):
 
     @slow
     def test_coded_files(self):
-        """With six disks, every stripe needs the slow one.  New files are copies first, and old ones are decoded."""
+        """With six disks, every stripe needs the slow one.  Old files are decoded without it.  New ones are copies
+        first, and are coded while the disk is still slow."""
         self.machine(6)
         self.check_nobody_waits()
+        self.assertIsNone(self.first_chunk("files/new-large").stripe)
+        self.wait(60.0)
+        self.assertIsNotNone(self.first_chunk("files/new-large").stripe)
 
     @slow
     def test_three_machines(self):
