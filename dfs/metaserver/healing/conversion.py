@@ -108,11 +108,14 @@ def sources(chunk: Pieces, views: Mapping[int, NodeView]) -> list[tuple[int, int
 
 
 def survives_a_machine(chunk: Pieces, nodes: Nodes) -> bool:
-    """Whether a chunk, in its present scheme, could still be read without any one machine."""
-    held = sources(chunk, nodes.views)
+    """Whether a chunk, in its present scheme, could still be read without any one machine.  Dead disks count, because
+    they may return.
+    """
+    indexes = chunk.scheme.indexes(chunk.index)
+    held = {(index, node) for index in indexes for node in chunk.by_index[index].numbers if node in nodes.machines}
     machines = {nodes.machines[node] for _, node in held}
     left = ({index for index, node in held if nodes.machines[node] != lost} for lost in machines)
-    return all(len(indexes) >= chunk.scheme.data for indexes in left)
+    return all(len(each) >= chunk.scheme.data for each in left)
 
 
 def is_readable(chunk: Pieces, views: Mapping[int, NodeView]) -> bool:

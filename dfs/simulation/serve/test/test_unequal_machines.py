@@ -81,6 +81,21 @@ class SmallMachineTests(UnequalCase):
         self.assertEqual((found["2+2", 0], found["2+2", 1]), (1, 0))
 
     @slow
+    def test_conversion_while_off(self):
+        """Copies that survive the loss of a machine stay also while the full one is off."""
+        self.machine(4)
+        small = self.small_machine(2)
+        self.ask(lambda client: client.folders.set_redundancy("", Scheme.copies(3)))
+        self.write("files/spread", CODED)
+        self.fill(small, 30 << 20)
+        self.ask(lambda client: client.folders.set_redundancy("", Scheme(2, 2)))
+        self.wait()
+        small.cut_power()
+        self.wait(4 * DEAD_AFTER)
+        small.start()
+        self.assertEqual(self.schemes()["2+2", 0], 0)
+
+    @slow
     def test_small_third_machine(self):
         """It does not raise the copies, is told a better use, and neither ends the trash nor stops uploads while
         it is full and a large one is off."""
