@@ -12,6 +12,9 @@ from dfs.client.test.test_public_paths import PLUMBING
 from dfs.protocol.messages.table import TABLE
 from dfs.test.pieces import ROOT
 
+NEVER_LISTED = ("mirrors.claim", "mirrors.note", "mirrors.open_target", "mirrors.report_test")
+"""Calls that only dfs itself makes.  No reference has promised them, so their signatures are not pinned."""
+
 
 class ReferenceTests(SynchronousTestCase):
     def test_every_topic_is_printed(self) -> None:
@@ -48,4 +51,4 @@ class ReferenceTests(SynchronousTestCase):
         declared = {name for _, _, entries in tool["call_sections"]() for name in entries}
         self.assertEqual(listed[:20], list(tool["COMMON"]))
         self.assertEqual(len(listed), len(set(listed)))
-        self.assertEqual(declared - set(listed), {f"fs.{path}" for path in PLUMBING})
+        self.assertEqual(declared - set(listed), {f"fs.{path}" for path in (*PLUMBING, *NEVER_LISTED)})

@@ -101,15 +101,21 @@ class UndoTests(HistoryCase):
         self.assertEqual(self.contents(), {"q/d": b"d"})
 
     def test_printed_line_on_full_disks(self):
-        """The line comes with a warning once too few disks have room for a new file, because the trash then ends."""
+        """The line comes with a warning once too few disks have room for a new file, because the trash then ends.  A
+        much larger disk with room keeps the trash.
+        """
         self.cluster.run(self.fs.folders.set_redundancy("", "2"))
-        *disks, second, _ = (node.host.disk for node in self.cluster.chunks.values())
+        *disks, second, last = (node.host.disk for node in self.cluster.chunks.values())
         for disk in disks:
             disk.fill(WATERMARKS.trash)
         self.wait(3)
         self.assertIn("to undo this", self.dfs("rm -r q"))
         self.assertEqual(self.err, "")
         second.fill(WATERMARKS.trash)
+        self.wait(3)
+        self.assertIn("to undo this", self.dfs("rm p/ab"))
+        self.assertEqual(self.err, "")
+        last.fill(2 * WATERMARKS.trash)
         self.wait(3)
         undo = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
         self.assertIn("the trash may erase the former files within seconds", self.err)
