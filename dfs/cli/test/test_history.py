@@ -113,7 +113,7 @@ class UndoTests(HistoryCase):
         self.assertEqual(self.err, "")
         second.fill(WATERMARKS.trash)
         self.wait(3)
-        self.assertIn("to undo this", self.dfs("rm p/ab"))
+        self.assertIn("to undo this", self.dfs("rm -r p/sub"))
         self.assertEqual(self.err, "")
         last.fill(2 * WATERMARKS.trash)
         self.wait(3)
