@@ -27,6 +27,8 @@ from bench.lab.disks import SIZE, LoopDisk, run
 from bench.lab.network import NotPermitted
 
 MICROSECONDS = 1_000_000
+SEEK = 0.010
+RATE = 180_000_000
 KNOBS = ("seek", "rate", "stall_every", "next_stall", "spin_up", "flush")
 
 
@@ -83,7 +85,7 @@ class SpinningDisk(LoopDisk):
         super().__init__(folder, name, cleanup, size, kind)
         self.set()
 
-    def set(self, seek: float = 0.010, rate: int = 180_000_000, stall_every: float = 0, flush: float = 0) -> None:
+    def set(self, seek: float = SEEK, rate: int = RATE, stall_every: float = 0, flush: float = 0) -> None:
         """Set all knobs; those that are not given return to their defaults.
 
         :param rate: bytes a second, or 0 for no limit.
@@ -125,7 +127,8 @@ class SpinningDisk(LoopDisk):
     def drop_cache(self) -> None:
         """Write back and forget the cached contents of its files.  The caches of other disks stay."""
         run("sync", "--file-system", self.path)
-        for path in (*filter(Path.is_file, self.path.rglob("*")), Path(self.device)):
+        files = [Path(folder, name) for folder, _, names in os.walk(self.path) for name in names]  # folders may vanish
+        for path in (*filter(Path.is_file, files), Path(self.device)):
             with suppress(FileNotFoundError), path.open("rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 

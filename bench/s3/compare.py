@@ -12,16 +12,19 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack
 from functools import partial
-from itertools import cycle
+from itertools import chain, cycle
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from attrs import frozen
 
-from bench.rounds import alternate, parse, table
-from bench.s3.link import gigabit_link
+from bench.rounds import Figures, alternate, parse, table
+from bench.s3.folders import FOLDERS, Folder
+from bench.s3.healing import LARGE_SIZE, Heal
+from bench.s3.link import limited_link
 from bench.s3.load import rate
 from bench.s3.programs import UPLOADS, Files, prepare
+from bench.s3.streams import STREAMS, Objects
 from bench.sides.garage import Garage
 from bench.sides.minio import Minio
 from bench.sides.seaweedfs import SeaweedFS
@@ -66,12 +69,16 @@ class Workload:
 class Setup:
     """The rows that a comparison measures, and the hardware that it emulates.
 
+    :ivar link_megabits: of the client's link, or 0 for no limit.
+    :ivar slowdown: the disks and the link are slowed by this factor, so that few cores do not limit a fast setup.  The
+        rates that are printed are multiplied by it.
     :ivar program_scale: multiplies the files that programs such as rclone upload.
     """
 
     rows: tuple[str, ...]
     spinning: bool = False
-    gigabit: bool = False
+    link_megabits: int = 0
+    slowdown: int = 1
     without_sha: bool = False
     program_scale: float = 1.0
 
@@ -87,7 +94,7 @@ WORKLOADS = {
     "64m-1": Workload("64 MiB, one at a time", 64 * MIB, 2, 1),
     "1g": Workload("1 GiB, one at a time", 1024 * MIB, 1, 1),
 }
-ROWS = (*WORKLOADS, *UPLOADS, "restart", "idle")
+ROWS = (*WORKLOADS, *UPLOADS, *chain(*STREAMS, *FOLDERS), "restart", "idle")
 DEFAULT_ROWS = ("4k-1", "4k-4", "4k-16", "256k", "2m", "64m")
 RATIOS = (
     (Dfs.name, Minio.name),
@@ -96,6 +103,7 @@ RATIOS = (
     (EncryptedDfs.name, Dfs.name),
 )
 CPU = "CPU: "  # begins the rows of the second table
+BUSY = "busy: "  # and those of the third
 
 
 class Bodies:
@@ -103,8 +111,10 @@ class Bodies:
     offset of the same random bytes.
     """
 
-    def __init__(self, rows: Collection[str]) -> None:
-        longest = max((WORKLOADS[row].size for row in rows if row in WORKLOADS), default=0)
+    def __init__(self, rows: Collection[str], scale: float) -> None:
+        sizes = {row: work.size for row, work in WORKLOADS.items()} | {"heal": LARGE_SIZE}
+        sizes |= {row: stream.size(scale) for pair, stream in STREAMS.items() for row in pair}
+        longest = max(sizes.get(row, 0) for row in rows)
         self._bytes = memoryview(os.urandom(longest + MIB))
         self._offsets = cycle(range(MIB))
 
@@ -133,29 +143,80 @@ def idle_percent(sides: Sequence[Side]) -> dict[str, list[float]]:
     return {side.name: [100 * (side.cpu_seconds() - before[side.name]) / IDLE_FOR] for side in sides}
 
 
-def measure(side: Side, setup: Setup, bodies: Bodies, files: Files, turn: int, scale: float) -> dict[str, float]:
-    figures = {}
+class Column:
+    """Measures the rows of a setup on one system."""
 
-    def record(label: str, count: int, run: Callable[[], float]) -> None:
-        os.sync()  # noqa: TID251 - no test runs this
-        before = side.cpu_seconds()
-        figures[label] = run()
-        figures[CPU + label] = 1000 * (side.cpu_seconds() - before) / count
+    def __init__(self, side: Side, setup: Setup, bodies: Bodies, files: Files) -> None:
+        self._side = side
+        self._setup = setup
+        self._bodies = bodies
+        self._files = files
+        self._heal: Heal | None = None
+        self._figures: dict[str, float] = {}
 
-    for row in setup.rows:
-        if work := WORKLOADS.get(row):
-            names = [f"{BUCKET}/{turn}/{row}/{each}" for each in range(round(work.count * scale))]
-            objects = {name: bodies.new(work.size) for name in names}
-            for method in work.methods if objects else ():
-                send = partial(rate, side, method, objects, work.at_once, work.is_signed)
-                record(f"{method}, {work.label}", len(objects), send)
-        elif row in UPLOADS:
-            upload = UPLOADS[row]
-            record(upload.label, *prepare(side, upload, f"{row}-{turn}-up", files, scale * setup.program_scale))
-    side.settle()
-    if "restart" in setup.rows:
-        figures["restart to the first PUT, seconds"] = restart(side)
-    return figures
+    def measure(self, turn: int, scale: float) -> dict[str, float]:
+        """Measure one round.  Returns the figures by label."""
+        side = self._side
+        rows = self._setup.rows
+        program_scale = scale * self._setup.program_scale
+        self._figures = {}
+
+        for row in rows:
+            if row in WORKLOADS:
+                self._requests(WORKLOADS[row], f"{turn}/{row}", scale)
+            elif upload := UPLOADS.get(row):
+                self._record(upload.label, *prepare(side, upload, f"{row}-{turn}-up", self._files, program_scale))
+        for pair, stream in STREAMS.items():
+            if set(pair) & set(rows):
+                self._round_trip(pair, Objects(side, stream, f"{turn}/{pair[0]}", self._bodies.new, scale))
+        for pair, name in FOLDERS.items():
+            if set(pair) & set(rows):
+                self._round_trip(pair, Folder(side, name, self._files.folder(name, program_scale), f"{turn}/{name}"))
+        side.settle()
+
+        if "heal" in rows and turn:  # each heal begins with a restart, so a warm-up would warm nothing
+            self._healing(scale)
+        if "restart" in rows:
+            self._figures["restart to the first PUT, seconds"] = restart(side)
+        return self._figures
+
+    def _requests(self, work: Workload, prefix: str, scale: float) -> None:
+        names = [f"{BUCKET}/{prefix}/{each}" for each in range(round(work.count * scale))]
+        objects = {name: self._bodies.new(work.size) for name in names}
+        for method in work.methods if objects else ():
+            send = partial(rate, self._side, method, objects, work.at_once, work.is_signed)
+            self._record(f"{method}, {work.label}", len(objects), send)
+
+    def _round_trip(self, pair: tuple[str, str], work: Objects | Folder) -> None:
+        """Store the work, and read it from the disks.  Only those of the two rows that the setup has are measured."""
+        storing, reading = pair
+        if storing in self._setup.rows:
+            self._record(work.labels[0], work.mib, work.store)
+        else:
+            work.store()
+        if reading in self._setup.rows:
+            self._side.drop_caches()
+            self._record(work.labels[1], work.mib, work.read)
+
+    def _healing(self, scale: float) -> None:
+        self._heal = self._heal or Heal(self._side, self._bodies.new, scale)
+        self._heal.replace_disk()
+        self._record("heal a disk, MiB/s", self._heal.mib, self._heal.alone, sync=False)
+        self._figures |= self._heal.beside_gets()
+        self._heal.finish()
+
+    def _record(self, label: str, count: float, run: Callable[[], float], sync: bool = True) -> None:
+        """Note the rate that ``run`` returns for ``count`` requests or MiB, and what these cost."""
+        if sync:
+            os.sync()  # noqa: TID251 - no test runs this
+        cpu_before = self._side.cpu_seconds()
+        busy_before = self._side.busy_seconds()
+        measured = run()
+
+        self._figures[label] = measured * self._setup.slowdown
+        self._figures[CPU + label] = 1000 * (self._side.cpu_seconds() - cpu_before) / count
+        if self._setup.spinning:
+            self._figures[BUSY + label] = 100 * (self._side.busy_seconds() - busy_before) * measured / count
 
 
 def start(sides: Sequence[Side], setup: Setup) -> dict[str, list[float]]:
@@ -163,7 +224,7 @@ def start(sides: Sequence[Side], setup: Setup) -> dict[str, list[float]]:
     memory = {}
     for side in sides:
         if setup.spinning:
-            side.use_spinning_disks()
+            side.use_spinning_disks(setup.slowdown)
         if setup.without_sha:
             side.hide_sha_instructions()
         side.begin()
@@ -176,27 +237,35 @@ def start(sides: Sequence[Side], setup: Setup) -> dict[str, list[float]]:
     for side in sides:
         if not side.running:
             side.start_again()
+        side.pace_disks()
     return memory
+
+
+def take_rows(figures: Figures, prefix: str) -> Figures:
+    """Remove the rows that begin with the prefix, and return them without it and without the unit of their rate."""
+    rows = [row for row in figures if row.startswith(prefix)]
+    return {row.removeprefix(prefix).removesuffix("/s"): figures.pop(row) for row in rows}
 
 
 def compare(setup: Setup, systems: Sequence[Callable[[], Side]], rounds: int, scale: float) -> str:
     """Measure the systems in alternating rounds, after :func:`enter_own_network`.  Returns the tables."""
     with ExitStack() as stack:
         sides = [stack.enter_context(system()) for system in systems]
-        bodies = Bodies(setup.rows)
+        bodies = Bodies(setup.rows, scale)
         files = Files(Path(stack.enter_context(TemporaryDirectory())))
         memory = start(sides, setup)
-        if setup.gigabit:
-            stack.enter_context(gigabit_link({side.port for side in sides}))
+        if setup.link_megabits:
+            stack.enter_context(limited_link({side.port for side in sides}, setup.link_megabits / setup.slowdown))
 
-        columns = {side.name: partial(measure, side, setup, bodies, files) for side in sides}
+        columns = {side.name: Column(side, setup, bodies, files).measure for side in sides}
         figures = alternate(columns, rounds, scale)
-        costs = {row.removeprefix(CPU): figures.pop(row) for row in list(figures) if row.startswith(CPU)}
+        costs = take_rows(figures, CPU)
+        busy = take_rows(figures, BUSY)
         figures["memory at rest, MiB"] = memory
         if "idle" in setup.rows:
             figures["CPU at rest, % of a core"] = idle_percent(sides)
 
-    tables = {"requests a second": figures, "the servers' CPU for each, ms": costs}
+    tables = {"requests a second": figures, "the servers' CPU for each, ms": costs, "the disks are busy, %": busy}
     return "\n\n".join(table(corner, rows, RATIOS) for corner, rows in tables.items() if rows)
 
 
@@ -204,6 +273,8 @@ def require_programs(rows: Collection[str]) -> None:
     """End the benchmark unless the programs of these rows are installed."""
     for program in set(rows) & set(UPLOADS):
         installed(program)
+    if set(rows) & set(chain(*FOLDERS)):
+        installed("mc")
 
 
 def main() -> None:
@@ -219,13 +290,16 @@ def main() -> None:
     known = SIDES[options.machines]
     if not set(chosen := options.only or known) <= set(known):
         parser.error(f"on {options.machines} machines, choose among {', '.join(known)}")
+    if options.gigabit and set(options.rows) & set(chain(*FOLDERS)):
+        parser.error("--gigabit limits only S3, which `dfs put` and `dfs get` do not use; leave out their rows")
     require_programs(options.rows)
     systems = [known[name] for name in known if name in chosen]
     if options.before:
         systems.append(lambda: OtherDfs(DISKS[options.machines], options.before))
 
     enter_own_network("bench.s3.compare")
-    setup = Setup(tuple(options.rows), options.spinning, options.gigabit, options.without_sha)
+    link_megabits = 1000 if options.gigabit else 0
+    setup = Setup(tuple(options.rows), options.spinning, link_megabits, without_sha=options.without_sha)
     print(compare(setup, systems, options.rounds, options.scale), flush=True)
 
 

@@ -1,4 +1,4 @@
-"""The first tables of doc/performance.md in one run: `dfs serve` on four disks beside MinIO, in three setups.
+"""The first tables of doc/performance.md in one run: `dfs serve` on one machine beside MinIO, in several setups.
 
 It needs root, FUSE, a C compiler and `tc`, and `minio`, `rclone` and `mc` on the PATH.
 """
@@ -6,20 +6,43 @@ It needs root, FUSE, a C compiler and `tc`, and `minio`, `rclone` and `mc` on th
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable, Sequence
+from itertools import chain
 
 from attrs import evolve
 
 from bench.rounds import parse
-from bench.s3.compare import DISKS, SIDES, Setup, compare, require_programs
-from bench.sides.serve import OtherDfs
-from bench.sides.side import enter_own_network, installed
+from bench.s3.compare import Setup, compare, require_programs
+from bench.s3.folders import FOLDERS
+from bench.s3.streams import STREAMS
+from bench.sides.minio import Minio
+from bench.sides.serve import Dfs, OtherDfs
+from bench.sides.side import Side, enter_own_network, installed
 
 SETUPS = {
-    "spinning": Setup(("64m-1", "1g", "rclone", "mc"), spinning=True, gigabit=True, program_scale=0.1),
+    "spinning": Setup(("64m-1", "1g", "rclone", "mc"), spinning=True, link_megabits=1000, program_scale=0.1),
+    "2.5gbit": Setup(tuple(chain(*STREAMS)), spinning=True, link_megabits=2500, slowdown=2),
+    "10gbit": Setup(("put", "get"), spinning=True, link_megabits=10_000, slowdown=3),
+    "heal": Setup(("heal",), spinning=True),
+    "folders": Setup(tuple(chain(*FOLDERS)), spinning=True, program_scale=0.5),
     "fast": Setup(("4k-1", "4k-16", "64m", "rclone", "idle"), program_scale=0.5),
     "without-sha": Setup(("2m-signed",), without_sha=True),
 }
+DISKS = dict.fromkeys(SETUPS, 4) | {"10gbit": 8}
 COLUMNS = ("dfs", "minio")
+
+
+def systems(disks: int, names: Sequence[str], before: str | None) -> list[Callable[[], Side]]:
+    """Return what makes the systems of these columns, and that of the program ``before``."""
+    machines = [disks]
+    known: dict[str, Callable[[], Side]] = {
+        "dfs": lambda: Dfs(machines),
+        "minio": lambda: Minio(machines, installed("minio")),
+    }
+    chosen = [known[name] for name in names]
+    if before:
+        chosen.append(lambda: OtherDfs(machines, before))
+    return chosen
 
 
 def main() -> None:
@@ -38,12 +61,10 @@ def main() -> None:
             require_programs(wanted)
     if not chosen:
         parser.error("none of these setups has one of these rows")
-    columns = [SIDES[1][name] for name in options.only]
-    if options.before:
-        columns.append(lambda: OtherDfs(DISKS[1], options.before))
 
     enter_own_network("bench.s3.overview")
     for name, setup in chosen.items():
+        columns = systems(DISKS[name], options.only, options.before)
         print(f"\n## {name}\n\n{compare(setup, columns, options.rounds, options.scale)}", flush=True)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -55,14 +55,15 @@ class Files:
     root: Path
 
     def folder(self, name: str, scale: float) -> Path:
-        """Return a folder of test files.  ``small`` has 2,000 of 512 bytes to 128 KiB, ``photos`` 100 of 1 to 5 MiB,
-        and ``large`` one of 512 MiB.
+        """Return a folder of test files.  ``small`` has 2,000 of 512 bytes to 128 KiB, ``scans`` 400 of 70 to 512
+        KiB, ``photos`` 100 of 1 to 5 MiB, and ``large`` one of 512 MiB.
         """
         if not (folder := self.root / f"{name}-{scale}").exists():
             draw = Random(1)
             sizes = {
                 "small": [int(2 ** draw.uniform(9, 17)) for _ in range(int(2000 * scale) or 1)],
                 "photos": [draw.randrange(MIB, 5 * MIB) for _ in range(int(100 * scale) or 1)],
+                "scans": [int(2 ** draw.uniform(16.1, 19)) for _ in range(int(400 * scale) or 1)],
                 "large": [int(512 * MIB * scale)],
             }
             for number, size in enumerate(sizes[name]):
@@ -71,26 +72,32 @@ class Files:
         return folder
 
 
-def prepare(side: Side, upload: Upload, bucket: str, files: Files, scale: float) -> tuple[int, Callable[[], float]]:
-    """Make the bucket and the files.  Returns how many units there are, and a function that uploads them and returns
-    the units a second."""
-    folders = {name: files.folder(name, scale) for name in upload.folders}
-    sizes = [path.stat().st_size for folder in folders.values() for path in folder.glob("*/*")]
-    count = max(1, round(sum(sizes) / upload.unit)) if upload.unit else len(sizes)
+def run_client(side: Side, words: Sequence[str]) -> None:
+    """Run a program that must succeed.  rclone and mc know the system as ``s3``."""
     environment = client_environment(side.url, side.keys, side.cluster.folder, "") | {
         "RCLONE_CONFIG_S3_TYPE": "s3",
         "RCLONE_CONFIG_S3_PROVIDER": "Minio",
         "RCLONE_CONFIG_S3_ENV_AUTH": "true",
         "RCLONE_CONFIG_S3_ENDPOINT": side.url,
         "MC_HOST_s3": side.url.replace("//", f"//{':'.join(side.keys)}@"),
+        "MC_UPDATE": "off",
         "RESTIC_PASSWORD": "bench",
     }
+    done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False, timeout=3600)
+    require(done.returncode == 0, f"{' '.join(words)}: {done.stderr[-2000:]}")
+
+
+def prepare(side: Side, upload: Upload, bucket: str, files: Files, scale: float) -> tuple[int, Callable[[], float]]:
+    """Make the bucket and the files.  Returns how many units there are, and a function that uploads them and returns
+    the units a second."""
+    folders = {name: files.folder(name, scale) for name in upload.folders}
+    sizes = [path.stat().st_size for folder in folders.values() for path in folder.glob("*/*")]
+    count = max(1, round(sum(sizes) / upload.unit)) if upload.unit else len(sizes)
 
     def run(command: str) -> float:
         words = [word.format(bucket=bucket, url=side.url, **folders) for word in command.split()]
         began = time.monotonic()
-        done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False, timeout=3600)
-        require(done.returncode == 0, f"{' '.join(words)}: {done.stderr[-2000:]}")
+        run_client(side, words)
         return count / (time.monotonic() - began)
 
     side.wait_for("PUT", bucket)

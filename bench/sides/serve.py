@@ -11,6 +11,7 @@ from typing import Any
 
 import dfs
 from bench.sides.side import Side
+from dfs.runtime.options import NODE_MOVE_RATE
 from dfs.serve.members import VOTERS
 from dfs.test.harness import Process, require
 
@@ -26,6 +27,13 @@ class Dfs(Side):
         self.cluster.dir = self.disks[0][0]
         self.cluster.command_timeout = 4 * 3600  # for jobs on millions of files
         self.cluster.environment |= {name: value for name, value in os.environ.items() if name.startswith("DFS_")}
+
+    def use_spinning_disks(self, slowdown: int = 1) -> None:
+        """Also slows the default limit of repairs and conversions, so that it keeps its share of a disk."""
+        super().use_spinning_disks(slowdown)
+        if slowdown > 1:
+            default = NODE_MOVE_RATE.parse(NODE_MOVE_RATE.default)
+            self.cluster.environment.setdefault(NODE_MOVE_RATE.name, str(default // slowdown))
 
     def start(self, is_new: bool) -> None:
         if is_new:  # as an installation has it: a process that compiles its modules keeps several MiB more

@@ -9,15 +9,15 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from hashlib import sha256
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
 
-from bench.lab.spinning import SpinningDisk
-from dfs.gateway.s3.auth.signature import ALGORITHM, REGION, Signature, moment_of
+from bench.lab.spinning import RATE, SEEK, SpinningDisk
+from dfs.gateway.s3.auth.signature import ALGORITHM, REGION, UNSIGNED, Signature, moment_of
 from dfs.gateway.test.links import presign
 from dfs.test.harness import DFS, Process, ServeCluster, require, wait
 from dfs.test.harness.processes import TIMEOUT, kill_all
@@ -61,6 +61,8 @@ class Side:
         self.hosts = [self.cluster.address(number + 1) for number in range(len(machines))]
         self.disks = [[self.path(f"m{at}-d{n}") for n in range(count)] for at, count in enumerate(machines)]
         self.running: list[Process] = []
+        self.drives: list[SpinningDisk] = []
+        self._slowdown = 1
 
     def __enter__(self) -> Self:
         self.cluster.__enter__()
@@ -81,12 +83,41 @@ class Side:
         os.makedirs(path := os.path.join(self.cluster.folder, name), exist_ok=True)
         return path
 
-    def use_spinning_disks(self) -> None:
-        """Mount an emulated spinning disk on the folder of each disk.  Call it before :meth:`begin`."""
+    def use_spinning_disks(self, slowdown: int = 1) -> None:
+        """Mount an emulated spinning disk on the folder of each disk.  Call it before :meth:`begin`.
+
+        :param slowdown: after :meth:`pace_disks`, seeks and transfers take so many times as long as on a real disk.
+        """
+        self._slowdown = slowdown
         self.cluster.at_end((cleanup := ExitStack()).close)
         for disk in (Path(each) for own in self.disks for each in own):
             disk.rmdir()
-            SpinningDisk(disk.parent, disk.name, cleanup, 16 << 30)
+            self.drives.append(SpinningDisk(disk.parent, disk.name, cleanup, 32 << 30))
+
+    def pace_disks(self) -> None:
+        """Give the emulated disks the speed at which they are measured."""
+        for drive in self.drives:
+            drive.set(seek=SEEK * self._slowdown, rate=RATE // self._slowdown)
+
+    @contextmanager
+    def quick_disks(self) -> Iterator[None]:
+        """Let the emulated disks answer at once during the block, for work that is not measured."""
+        for drive in self.drives:
+            drive.set(seek=0, rate=0)
+        try:
+            yield
+        finally:
+            self.pace_disks()
+
+    def drop_caches(self) -> None:
+        """Make the kernel forget the contents of the files on the emulated disks."""
+        with self.quick_disks():
+            for drive in self.drives:
+                drive.drop_cache()
+
+    def busy_seconds(self) -> float:
+        """Return the seconds that an emulated disk has spent on seeks and transfers, as the mean of all."""
+        return sum(drive.counts().busy for drive in self.drives) / max(1, len(self.drives))
 
     def hide_sha_instructions(self) -> None:
         """Make OpenSSL and Go compute SHA-256 as on an x86 CPU without them.  Call it before :meth:`begin`."""
@@ -169,16 +200,19 @@ class Side:
         key = self._signing_key(now)
         return [presign(method, self.url, name, self.keys[0], key, now, 3600).removeprefix(self.url) for name in names]
 
-    def signed_fields(self, method: str, name: str, body: memoryview) -> str:
-        """Return the header lines that sign a request together with its body."""
+    def signed_fields(self, method: str, name: str, body: memoryview | None, query: str = "") -> str:
+        """Return the header lines that sign a request, together with its body if that is given.
+
+        :param query: quoted, and sorted by name.
+        """
         now = time.time()
-        digest = sha256(body).hexdigest()
+        digest = UNSIGNED if body is None else sha256(body).hexdigest()
         fields = {"x-amz-content-sha256": digest, "x-amz-date": moment_of(now)}
         signed = {"host": f"{self.hosts[0]}:{self.port}"} | fields
         names = ";".join(signed)
 
         signature = Signature(self.keys[0], REGION, moment_of(now), names, digest)
-        canonical = signature.canonical_request(method, f"/{name}", "", signed)
+        canonical = signature.canonical_request(method, f"/{name}", query, signed)
         value = signature.sign(self._signing_key(now), "", sha256(canonical).hexdigest())
         credential = f"{self.keys[0]}/{signature.scope}"
         fields["authorization"] = f"{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={value}"
