@@ -30,7 +30,7 @@ from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock, locked
 
 PARALLEL_FILES = 16
-"""Small files in flight."""
+"""Files in flight."""
 
 MAX_KNOWN_FOLDERS = 10_000
 """Local folders that are remembered as created and checked."""
@@ -69,7 +69,7 @@ class Trees:
         """Store each local file under its name.  ``told`` is called with the outcome of each, also if it failed.
 
         :param chunk_size: see :meth:`dfs.client.api.Client.upload`.
-        :param parallel: small files, and chunks of one larger file, in flight at once; None takes 16 small files.
+        :param parallel: files in flight at once, and chunks of all larger files together; None takes 16.
         :param skip_same: a name that is there with the same bytes is as good as uploaded; with other bytes it
             is replaced, or fails with FileExists, as without.
         :param replace: replace files that are there, each in one step.

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Any
 
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.client import many
 from dfs.client.download.download import partial_path
-from dfs.client.errors import BadRequest, DFSError, LocalFileChanged, LocalFileError
+from dfs.client.errors import BadRequest, DFSError, LocalFileChanged, LocalFileError, OutputExists
 from dfs.client.folders import under
 from dfs.client.many import Ended, Pair
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
 from dfs.client.trees import relative_path
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileExists, FileNotFound, Unavailable
-from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 
 FILES = {"a": b"1", "b/c": b"", "b/d": sample(MAX_SMALL), "big": sample(3 * CHUNK + 1), **{
     f"many/{number}": sample(100, number) for number in range(100)
@@ -189,6 +192,142 @@ class UploadManyTests(ManyCase):
         self.assertLess(len(self.ended), len(FILES))
 
 
+class SideBySideTests(SynchronousTestCase):
+    """Files above MAX_SMALL: eight of SIZE bytes, with a budget that has room for three."""
+
+    SIZE = 2 * MAX_SMALL
+
+    def setUp(self) -> None:
+        self.cluster = FakeCluster()
+        self.trees = self.cluster.client.trees
+        self.disk = self.cluster.host.disk
+        self.disk.make_folders("/src")
+        self.files = {str(number): sample(self.SIZE, number) for number in range(8)}
+        for name, content in self.files.items():
+            self.cluster.write_file(f"/src/{name}", content)
+        self.pairs = [Pair(f"/src/{name}", f"tree/{name}") for name in self.files]
+        self.ended: list[Ended] = []
+        self.begun: set[str] = set()  # the local files that were opened
+        self.most = 0  # files that were begun and had not ended
+
+        opened = self.disk.open
+
+        def open_counted(path: str, *arguments: bool, **options: bool) -> Any:
+            if path.startswith(("/src/", "/out/")):
+                self.begun.add(path)
+                self.most = max(self.most, len(self.begun) - len(self.ended))
+            return opened(path, *arguments, **options)
+
+        self.patch(self.disk, "open", open_counted)
+
+    def leave_room_for_three(self) -> None:
+        self.patch(many, "MAX_BYTES", (16 + many.READ_AHEAD) * MAX_SMALL + 3 * self.SIZE)
+
+    def upload(self, **options: Any) -> int:
+        """Upload the files, and return how many were in flight at most."""
+        return self.counted(self.trees.upload(self.pairs, self.ended.append, **options))
+
+    def download(self, **options: Any) -> int:
+        """Download the files, and return how many were in flight at most."""
+        most = self.counted(self.trees.download("tree", "/out", self.ended.append, real_path=str, **options))
+        self.assertEqual({name: self.cluster.read_file(f"/out/{name}") for name in self.files}, self.files)
+        return most
+
+    def counted(self, work: Any) -> int:
+        self.ended.clear()
+        self.begun.clear()
+        self.most = 0
+        self.cluster.run(work)
+        return self.most
+
+    def errors(self) -> dict[str, type[DFSError]]:
+        return {end.name: type(end.error) for end in self.ended if end.error}
+
+    def batched(self) -> set[str]:
+        return {part.name for request in self.cluster.metadata.of(m.ReserveUploads) for part in request.uploads}
+
+    def test_large_files(self) -> None:
+        """Files of several chunks go side by side, both ways."""
+        self.assertEqual((self.upload(chunk_size=CHUNK), self.download()), (8, 8))
+
+    def test_bytes_of_medium_files(self) -> None:
+        """No more medium files are read or written than the budget has room for, also not ahead of their turn."""
+        self.leave_room_for_three()
+        self.assertEqual((self.upload(), self.download()), (3, 3))
+
+    def test_bytes_of_large_files(self) -> None:
+        """No more large files are in flight than the budget has room for."""
+        self.leave_room_for_three()
+        self.assertEqual((self.upload(chunk_size=CHUNK), self.download()), (3, 3))
+
+    def test_beyond_the_budget(self) -> None:
+        """A file that is larger than the whole budget goes alone."""
+        self.patch(many, "MAX_BYTES", (16 + many.READ_AHEAD + 1) * MAX_SMALL)
+        self.assertEqual((self.upload(chunk_size=CHUNK), self.download()), (1, 1))
+
+    def test_parallel(self) -> None:
+        """``parallel`` bounds the chunks of all files together: with four, two files of two chunks are in flight."""
+        self.assertEqual((self.upload(chunk_size=CHUNK, parallel=4), self.download(parallel=4)), (2, 2))
+
+    def test_longest_medium_file(self) -> None:
+        """A file of MAX_MEDIUM bytes goes in a batch, and one with a byte more is an upload of its own."""
+        self.pairs = self.pairs[:2]
+        self.cluster.write_file("/src/0", bytes(MAX_MEDIUM))
+        self.cluster.write_file("/src/1", bytes(MAX_MEDIUM + 1))
+        self.upload()
+        self.assertEqual(self.errors(), {})
+        self.assertEqual(self.batched(), {"tree/0"})
+
+    def test_progress(self) -> None:
+        """The progress ends at the bytes of all files, both ways."""
+        for transfer in (self.upload, self.download):
+            shown: list[Any] = []
+            transfer(progress=shown.append)
+            self.assertEqual(shown[-1].done, 8 * self.SIZE)
+
+    def test_changed_while_it_waits(self) -> None:
+        """A file that grows, shrinks or goes while it waits for room is taken as it is at its turn."""
+        self.leave_room_for_three()
+        self.files |= {"5": sample(5 * self.SIZE), "6": b"short"}
+
+        def change(end: Ended) -> None:
+            if not self.ended:
+                self.cluster.write_file("/src/5", self.files["5"])
+                self.cluster.write_file("/src/6", self.files["6"])
+                self.disk.unlink("/src/7")
+            self.ended.append(end)
+
+        self.counted(self.trees.upload(self.pairs, change))
+        self.assertEqual(self.errors(), {"tree/7": LocalFileError})
+        self.assertEqual(self.batched() & {"tree/5", "tree/6"}, {"tree/6"})
+        del self.files["7"]
+        self.download()
+
+    def test_cancelled(self) -> None:
+        """A run that is cancelled begins none of the files that wait for room, and the next run completes it."""
+        self.leave_room_for_three()
+        running = Deferred.fromCoroutine(self.trees.upload(self.pairs, self.ended.append, chunk_size=CHUNK))
+        self.cluster.world.run_until(lambda: len(self.begun) >= 3)
+        running.cancel()
+        self.assertRaises(CancelledError, self.cluster.world.run_until, running, 60)
+        self.assertEqual(self.ended, [])
+        self.assertLess(len(self.begun), 8)
+        self.upload(chunk_size=CHUNK)
+        self.assertEqual(self.errors(), {})
+        self.download()
+
+    def test_present_files_are_not_fetched(self) -> None:
+        """A medium file that is there already is skipped or refused before its bytes are fetched."""
+        self.upload()
+        self.download()
+        self.cluster.events.clear()
+        self.download(skip_same=True)
+        self.assertEqual([end.skipped for end in self.ended], [True] * 8)
+        self.download()
+        self.assertEqual(list(self.errors().values()), [OutputExists] * 8)
+        self.assertEqual(set(self.cluster.events), {"ListFiles"})
+
+
 class DownloadManyTests(ManyCase):
     def setUp(self) -> None:
         super().setUp()
@@ -197,7 +336,7 @@ class DownloadManyTests(ManyCase):
     def test_again(self) -> None:
         """What is there is an error, or with the same bytes passed over, or overwritten where that is asked for."""
         self.download()
-        self.assertEqual({type(error) for error in self.errors(self.download()).values()}, {self.exists()})
+        self.assertEqual({type(error) for error in self.errors(self.download()).values()}, {OutputExists})
         self.cluster.write_file("/out/a", b"other")
         self.cluster.host.disk.unlink("/out/big")
         ended = self.download(skip_same=True)
@@ -216,11 +355,6 @@ class DownloadManyTests(ManyCase):
         self.cluster.host.crash()
         self.assertEqual(self.differing(), [])
 
-    def exists(self) -> type[DFSError]:
-        from dfs.client.errors import OutputExists
-
-        return OutputExists
-
     def test_bad_replica(self) -> None:
         """A replica with other bytes is not believed: the file comes from another one, and the bad one is reported
         (S11)."""
@@ -235,7 +369,7 @@ class DownloadManyTests(ManyCase):
         self.cluster.servers["chunk-1"].served = lambda data: data + bytes(4 << 20)
         self.assertEqual(self.errors(self.download()), {})
         self.assertEqual(self.differing(), [])
-        batches = [event for event in self.cluster.events if event.endswith("together at chunk-1")]
+        batches = [event for event in self.cluster.events if re.fullmatch(r"get \d+ together at chunk-1", event)]
         stopped = [event for event in self.cluster.events if event == "refuse chunk-1"]
         self.assertGreaterEqual(len(stopped), len(batches))
         self.assertGreater(len(batches), 0)

@@ -1,20 +1,23 @@
 """Shared memory and the files of chunk servers, for a client on their machine in a simulated cluster."""
 
 import weakref
+from contextlib import closing
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.chunkserver.short_circuit import KEEP_MAPPED
+from dfs.client.many import Pair
 from dfs.client.small import transfer
 from dfs.client.upload import shared
 from dfs.protocol.errors import FileExists
 from dfs.protocol.messages import StoreFiles
 from dfs.simulation.scenarios import short_circuit
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
-from dfs.simulation.scenarios.coded_uploads import delete_all
+from dfs.simulation.scenarios.coded_uploads import delete_all, forms
 from dfs.simulation.scenarios.coding import findings
 from dfs.simulation.scenarios.scenario import Scenario, run_scenario
+from dfs.simulation.scenarios.small_files import leadership
 from dfs.simulation.scenarios.test.case import SEED, ScenarioCase
 
 
@@ -91,6 +94,44 @@ class ShortCircuitScenarios(ScenarioCase):
             self.assertEqual([view() is not None for view in views], [True] * 3)
             await env.sleep(KEEP_MAPPED)
             self.assertEqual([view() for view in views], [None] * 3)
+
+        self.run_script(script)
+
+    def test_tree(self):
+        """The coded medium files of a tree share log entries, and come back from the servers' files, or over sockets
+        while a server is dead.
+        """
+
+        async def script(env):
+            client = await short_circuit.beside(env)
+            database = (await leadership(env)).services.database
+            disk, ended = client._context.disk, []
+            contents = {str(number): env.content(MEDIUM + number) for number in range(16)}
+            disk.make_folders("/tree")
+            for name, content in contents.items():
+                with closing(disk.open(f"/tree/{name}", True)) as file:
+                    file.pwrite([content], 0)
+
+            before = database.applied
+            await client.trees.upload([Pair(f"/tree/{name}", f"d/tree/{name}") for name in contents], ended.append)
+            self.assertLess(database.applied - before, 8)
+            env.stored |= {f"d/tree/{name}": content for name, content in contents.items()}
+            self.assertEqual(await forms(client, "d/tree/0"), "s")
+
+            async def download(out):
+                await client.trees.download("d/tree", out, ended.append, real_path=str)
+                for name, content in contents.items():
+                    with closing(disk.open(f"{out}/{name}", writable=False)) as file:
+                        self.assertEqual(file.pread(2 * MEDIUM, 0), content)
+
+            opened = env.cluster.machine.opened
+            await download("/beside")
+            self.assertGreater(env.cluster.machine.opened, opened)
+            (chunk,) = [chunk async for chunk in client.chunks(await client.stat("d/tree/0"))]
+            env.cluster.chunks[chunk.holders[0].node].crash()
+            await download("/degraded")
+            self.assertEqual([end.error for end in ended], [None] * 48)
+            env.cluster.start()
 
         self.run_script(script)
 
