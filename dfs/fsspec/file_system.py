@@ -39,6 +39,7 @@ from dfs.client.times import FORMS, parse_time
 from dfs.client.upload.sources import properties_of
 from dfs.disk.real import RealDisk
 from dfs.fsspec.block_file import BlockFile
+from dfs.fsspec.many import get_together, goes_with_others, observer_of, put_together
 from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.protocol.values import Properties
 
@@ -434,17 +435,45 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 raise each
         return found
 
+    def get(
+        self,
+        rpath: Any,
+        lpath: Any,
+        recursive: bool = False,
+        callback: Any = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **kwargs: Any,
+    ) -> None:
+        """Download files side by side, to the paths that fsspec gives them.  The first failure ends the others."""
+        planned: list[tuple[str, Any]] = []
+        super().get(rpath, lpath, recursive, maxdepth=maxdepth, planned=planned, **kwargs)
+        sources = {path: name for name, path in planned}  # of several files for one path, the last one stays
+        pairs = [(self._strip_protocol(name), path) for path, name in sources.items()]
+        callback.set_size(len(pairs))
+
+        left = pairs
+        if len(pairs) > 1 and kwargs.get("outfile") is None and not any(map(isfilelike, sources)):
+            groups = groupby(pairs, lambda pair: self._reader(pair[0]))
+            left = [pair for reader, group in groups for pair in get_together(reader, list(group), callback)]
+        for name, path in left:
+            with callback.branched(name, path) as child:
+                self.get_file(name, path, callback=child, **kwargs)
+            callback.relative_update(1)
+
     def get_file(
         self, rpath: str, lpath: Any = None, callback: Any = DEFAULT_CALLBACK, outfile: Any = None, **kwargs: Any
     ) -> None:
         """Download and verify a file.  The local file appears only when it is whole."""
+        if "planned" in kwargs:  # get only collects its files
+            kwargs["planned"].append((rpath, lpath))
+            return
         if outfile is not None or isfilelike(lpath):
             super().get_file(rpath, lpath, callback=callback, outfile=outfile, **kwargs)
             return
         os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
         try:
             name = self._strip_protocol(rpath)
-            self._reader(name).download(name, lpath, force=True, progress=_progress(callback))
+            self._reader(name).download(name, lpath, force=True, progress=observer_of(callback))
         except FileNotFound:
             if not self.isdir(rpath):
                 raise
@@ -465,10 +494,42 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
 
         self._client.each(store, contents.items())
 
+    def put(
+        self,
+        lpath: Any,
+        rpath: Any,
+        recursive: bool = False,
+        callback: Any = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **kwargs: Any,
+    ) -> None:
+        """Store local files side by side, under the names that fsspec gives them.  The first failure ends the others.
+        With mode ``create`` they go one by one.
+        """
+        planned: list[tuple[Any, str]] = []
+        super().put(lpath, rpath, recursive, maxdepth=maxdepth, planned=planned, **kwargs)
+        together: dict[str, str] = {}
+        alone = planned
+        if len(planned) > 1 and kwargs.get("mode") != "create":
+            sources = {self._strip_protocol(name): os.fspath(path) for path, name in planned}  # the last one stays
+            together = {name: path for name, path in sources.items() if goes_with_others(path)}
+            alone = [(path, name) for name, path in sources.items() if name not in together]
+        callback.set_size(len(alone) + len(together))
+
+        for path, name in alone:  # first, because a folder gets its marker only while it is empty
+            with callback.branched(path, name) as child:
+                self.put_file(path, name, callback=child, **kwargs)
+            callback.relative_update(1)
+        if together:
+            put_together(self._client, together, callback)
+
     def put_file(
         self, lpath: str, rpath: str, callback: Any = DEFAULT_CALLBACK, mode: str = "overwrite", **kwargs: Any
     ) -> None:
         """Store a local file."""
+        if "planned" in kwargs:  # put only collects its files
+            kwargs["planned"].append((lpath, rpath))
+            return
         if os.path.isdir(lpath):
             self.makedirs(rpath, exist_ok=True)
             return
@@ -481,7 +542,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
             source,
             self._strip_protocol(rpath),
             replace=mode != "create",
-            progress=_progress(callback),
+            progress=observer_of(callback),
             properties=properties,
         )
 
@@ -600,13 +661,3 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
 
 def _again(meta: str, patience: float, login: str | None = None, at: Past | None = None) -> DfsFileSystem:
     return DfsFileSystem(meta, patience=patience, login=login, at=at)
-
-
-def _progress(callback: Any) -> Callable[[Any], None]:
-    """Adapt an fsspec callback to a progress observer of the client."""
-
-    def report(progress: Any) -> None:
-        callback.set_size(progress.total)
-        callback.absolute_update(progress.done)
-
-    return report

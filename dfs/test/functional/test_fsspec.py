@@ -12,7 +12,7 @@ from dfs.test.functional.served import ServeCase
 ROOT = Path(__file__).parents[3]
 
 PROGRAM = """
-import sys
+import filecmp, os, sys
 import duckdb, fsspec, pandas, pyarrow.dataset
 from dfs.client import blocking
 
@@ -42,6 +42,36 @@ for _ in range(2):
     with fsspec.open("blockcache::dfs://log", blockcache={"cache_storage": "cache"}) as file:
         assert (file.seek(2), file.read()) == (2, b"ab+")
 
+class Counting(fsspec.Callback):
+    under_way = most = 0
+
+    def branched(self, *paths):
+        self.under_way += 1
+        self.most = max(self.most, self.under_way)
+        return fsspec.Callback()
+
+    def relative_update(self, count=1):
+        self.under_way -= count
+        super().relative_update(count)
+
+os.makedirs("up/empty")
+sizes = {"none": 0, "small": 100, "medium": 200_000, "photo": 2_500_000, "large": 5_000_000}
+for name, size in sizes.items():
+    with open(f"up/{name}", "wb") as file:
+        file.write(os.urandom(size))
+fs.put("up", "tree", recursive=True, callback=(sent := Counting()))
+fs.get("tree", "down", recursive=True, callback=(fetched := Counting()))
+assert filecmp.cmpfiles("up", "down", sizes, shallow=False)[0] == list(sizes) and os.path.isdir("down/empty")
+assert (sent.size, sent.value, fetched.size, fetched.value) == (7, 7, 7, 7) and fetched.most > 1
+for transfer, error in (
+    (lambda: fs.put(["up/small", "up/none"], ["tree/none", "tree/small"], mode="create"), FileExistsError),
+    (lambda: fs.get(["tree/small", "tree/missing"], ["down/a", "down/b"]), FileNotFoundError),
+):
+    try:
+        sys.exit(f"a transfer hid its failure: {transfer()}")
+    except error:
+        pass
+
 with blocking.connect() as client:
     for remove in (lambda: fs.rm("spool", recursive=True), lambda: fs.mv("spool", "moved", recursive=True)):
         client.upload(b"x", "spool/a")
@@ -70,7 +100,7 @@ assert reader.size("t/a.parquet") == fs.size("t/a.parquet") and not reader.exist
 assert reader.ls("t/a.parquet", detail=False) == reader.find("t/a.parquet") == ["t/a.parquet"]
 reader.get("t/a.parquet", "fetched", recursive=True)
 assert len(pandas.read_parquet("fetched")) == 1000
-for call, name in ((reader.ls, "t/parts"), (reader.exists, "log")):
+for call, name in ((reader.ls, "t/parts"), (reader.exists, "log"), (lambda name: reader.put("up/*l*", name), "t/")):
     try:
         sys.exit(f"a user who may only read t/ got {call(name)}")
     except PermissionError:

@@ -1,0 +1,79 @@
+"""Moves the files of one ``put`` or ``get`` side by side, which fsspec itself would move one by one.
+
+A callback of fsspec counts the files, and has a branch for the bytes of each.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from dfs.client import api, blocking
+from dfs.client.errors import FileNotFound
+from dfs.client.many import MAX_BYTES, Budget, Ended, Pair
+from dfs.client.progress import Observer, Progress
+from dfs.client.trees import PARALLEL_FILES
+
+
+def observer_of(callback: Any) -> Observer:
+    """Adapt an fsspec callback to a progress observer of the client."""
+
+    def report(progress: Progress) -> None:
+        callback.set_size(progress.total)
+        callback.absolute_update(progress.done)
+
+    return report
+
+
+def goes_with_others(path: str) -> bool:
+    """Whether a local path is a regular file that the budget has room for.  A larger one would go alone anyway, and
+    ``put_file`` shows its progress while it moves.
+    """
+    return os.path.isfile(path) and os.path.getsize(path) < MAX_BYTES
+
+
+def put_together(client: blocking.BlockingClient, paths: Mapping[str, str], callback: Any) -> None:
+    """Store local files in place of what is there.  ``paths`` has the path for each name."""
+
+    def ended(end: Ended) -> None:
+        if end.error is not None:
+            raise end.error
+        with callback.branched(end.path, end.name) as child:
+            child.set_size(end.size)
+            child.absolute_update(end.size)
+        callback.relative_update(1)
+
+    client.trees.upload([Pair(path, name) for name, path in paths.items()], ended, replace=True)
+
+
+def get_together(
+    client: blocking.BlockingClient, pairs: Sequence[tuple[str, Any]], callback: Any
+) -> list[tuple[str, Any]]:
+    """Download each name to its local path, in place of what is there.
+
+    Returns the pairs whose name is no file, such as folders.  They are left to the caller.
+    """
+    for folder in {os.path.dirname(os.path.abspath(path)) for _, path in pairs}:
+        os.makedirs(folder, exist_ok=True)
+    budget = Budget(PARALLEL_FILES)
+
+    async def download(client: api.Client, name: str, path: Any) -> None:
+        with callback.branched(name, path) as child:
+            await client.download(name, path, force=True, progress=observer_of(child))
+
+    async def get(client: api.Client, pair: tuple[str, Any]) -> bool:
+        name, path = pair
+        if not name:  # the root
+            return False
+        try:
+            info = await client.stat(name)
+        except FileNotFound:
+            return False
+        await budget.holding(info.size, info.chunk_size, partial(download, client, name, path))
+        callback.relative_update(1)
+        return True
+
+    were_files = client.each(get, pairs, PARALLEL_FILES)
+    return [pair for pair, was_file in zip(pairs, were_files, strict=True) if not was_file]
