@@ -10,12 +10,13 @@ import signal
 import time
 from statistics import median
 
-from bench.sides.serve import Dfs
-from bench.sides.side import BUCKET
+from bench.sides.serve import Dfs, OtherDfs
+from bench.sides.side import BUCKET, installed
 from dfs.gateway.test.clients import boto_client
 from dfs.test.harness.processes import kill_all
 
 FAULTS = {"its processes are killed": signal.SIGKILL, "its processes hang": signal.SIGSTOP}
+DISKS = (2, 2, 2)
 PUTS = 20  # before and after the fault
 
 
@@ -39,17 +40,27 @@ def longest_put(side: Dfs, fault: signal.Signals) -> float:
     return max(seconds[PUTS:])
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m bench.failover", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    if (rounds := parser.parse_args().rounds) < 1:
-        parser.error("--rounds must be positive")
-    with Dfs((2, 2, 2)) as side:
+def print_table(side: Dfs, rounds: int) -> None:
+    """Start the system, and try each fault so many times."""
+    with side:
         side.begin()
-        print("| the leader's machine | longest PUT: median, s | worst, s |\n|---|--:|--:|")
+        print(f"\n| {side.name}: the leader's machine | longest PUT: median, s | worst, s |\n|---|--:|--:|")
         for label, fault in FAULTS.items():
             seconds = [longest_put(side, fault) for _ in range(rounds)]
             print(f"| {label} | {median(seconds):.2f} | {max(seconds):.2f} |", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m bench.failover", description=__doc__)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--before", metavar="PATH/TO/dfs", type=installed, help="a further table for another dfs")
+    options = parser.parse_args()
+    if options.rounds < 1:
+        parser.error("--rounds must be positive")
+
+    print_table(Dfs(DISKS), options.rounds)
+    if options.before:
+        print_table(OtherDfs(DISKS, options.before), options.rounds)
 
 
 if __name__ == "__main__":

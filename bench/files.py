@@ -13,6 +13,7 @@ import shutil
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,8 +21,8 @@ from tempfile import TemporaryDirectory
 from bench.rounds import alternate, parse, table, warm
 from bench.sides.moosefs import MooseFS
 from bench.sides.seaweedfs import SeaweedFS
-from bench.sides.serve import Dfs
-from bench.sides.side import Side, enter_own_network
+from bench.sides.serve import Dfs, OtherDfs
+from bench.sides.side import Side, enter_own_network, installed
 from dfs.test.harness import require
 
 MIB = 1 << 20
@@ -29,6 +30,9 @@ LARGE_MIB = 512
 SMALL_COUNT = 1000
 SMALL_SIZE = 4096
 AT_ONCE = 16
+DISKS = (3,)
+SIDES: dict[str, Callable[[], Side]] = {"dfs": lambda: Dfs(DISKS), "moosefs": MooseFS, "seaweedfs": SeaweedFS}
+RATIOS = [(f"{Dfs.name} {client}", f"{OtherDfs.name} {client}") for client in ("command", "mount")]
 
 
 class Command:
@@ -110,15 +114,25 @@ def measure(client: Command | Mounts, turn: int, scale: float) -> dict[str, floa
 
 
 def main() -> None:
-    options = parse(argparse.ArgumentParser(prog="python -m bench.files", description=__doc__))
+    parser = argparse.ArgumentParser(prog="python -m bench.files", description=__doc__)
+    parser.add_argument("--only", nargs="+", choices=SIDES, default=list(SIDES), help="these systems")
+    parser.add_argument("--before", metavar="PATH/TO/dfs", type=installed, help="further columns for another dfs")
+    options = parse(parser)
+    systems = [SIDES[name] for name in SIDES if name in options.only]
+    if options.before:
+        systems.append(lambda: OtherDfs(DISKS, options.before))
+
     enter_own_network("bench.files")
-    with Dfs((3,)) as ours, MooseFS() as moose, SeaweedFS() as seaweed:
-        columns = {"`dfs put`, `dfs get`": partial(measure, Command(ours))}
-        for side in (ours, moose, seaweed):
+    with ExitStack() as stack:
+        columns = {}
+        for system in systems:
+            side = stack.enter_context(system())
             side.begin()
+            if isinstance(side, Dfs):
+                side.command("redundancy", "/", "3", "--yes")
+                columns[f"{side.name} command"] = partial(measure, Command(side))
             columns[f"{side.name} mount"] = partial(measure, Mounts(side))
-        ours.command("redundancy", "/", "3", "--yes")
-        print(table("three copies", alternate(columns, options.rounds, options.scale)), flush=True)
+        print(table("three copies", alternate(columns, options.rounds, options.scale), RATIOS), flush=True)
 
 
 if __name__ == "__main__":
