@@ -99,11 +99,11 @@ async def members_move_often(owner: Owner, machine: ServedMachine, dice: Dice) -
             membership = await client.membership.members()
             followers = [each.name for each in membership.members if each.name != membership.leader]
             await client.membership.remove(dice.pick(followers))
-            if not await _regains_voters(owner, client):
+            if not await regains_voters(owner, client):
                 return
 
 
-async def _regains_voters(owner: Owner, client: Client) -> bool:
+async def regains_voters(owner: Owner, client: Client) -> bool:
     """Wait until all members vote again, and return whether they do.  The end of the run insists on that."""
     for _ in range(int(START_TIMEOUT)):
         await owner.sleep(1.0)

@@ -21,6 +21,7 @@ from dfs.serve.forks.branch_search import SEARCH_INTERVAL
 from dfs.serve.recovery import drafts, lost_tables, restore
 from dfs.simulation.cluster.disk_view import clone, peek
 from dfs.simulation.faults.tables import fail_a_check
+from dfs.simulation.serve.ageing import regains_voters
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.test.test_branches import BranchCase
@@ -171,6 +172,12 @@ class LostTablesTests(LostTablesCase):
         self.recover(nas)
         self.check_whole()
 
+    def take_back(self, nas, stand_in):
+        """Boot with the stand-in's disk again, and wait until the new member on it votes."""
+        self.owner.dismiss(stand_in)
+        self.boot(nas, ONE, TWO, THREE)
+        self.assertTrue(self.ask(lambda client: regains_voters(self.owner, client)))
+
     def test_backup_of_a_stand_in(self):
         """A disk was read elsewhere, and returns with the newest backup.  The log goes on from an older one (S82)."""
         nas = self.backed_up(3)
@@ -184,8 +191,7 @@ class LostTablesTests(LostTablesCase):
                 await client.backups.make()
 
         self.do(back_up())
-        self.owner.dismiss(stand_in)
-        self.boot(nas, ONE, TWO, THREE)
+        self.take_back(nas, stand_in)
         self.ask(lambda client: client.rename("files/renamed", "files/last"))
         self.damage()
         self.wait(60.0)
@@ -224,8 +230,7 @@ class LostTablesTests(LostTablesCase):
                 await client.backups.make()
 
         self.do(change())
-        self.owner.dismiss(stand_in)
-        self.boot(nas, ONE, TWO, THREE)
+        self.take_back(nas, stand_in)
         self.ask(lambda client: client.rename("files/earlier", "files/last"))
         self.wait(3.0)
         return nas
