@@ -111,6 +111,7 @@ class Context:
     :ivar upload_memory: limits the chunks of all uploads to UPLOAD_MEMORY bytes.
     :ivar short_memory: a further reserve for medium files, so that they never wait for long chunks.
     :ivar long_streams: limits the streams with large chunks.
+    :ivar long_reads: the open file that has the deep read-ahead now, if one has (dfs.client.download.long_read).
     :ivar coders: limits the chunks that are being coded.  Coding all at once would leave the disks idle meanwhile.
     :ivar short_coders: the same for chunks of up to MAX_MEDIUM bytes.
     """
@@ -141,6 +142,7 @@ class Context:
     shared_memory: SharedMemory | None = None
     coders: Semaphore = field()
     short_coders: Semaphore = field()
+    long_reads: set[object] = field(factory=set)
     policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)
 

@@ -17,37 +17,29 @@ import errno
 import hashlib
 import posixpath
 import re
-from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
-from attrs import evolve
-from twisted.internet.defer import Deferred, DeferredList, succeed
 from zope.interface import implementer
 
 from dfs.client.context import Context
-from dfs.client.destination import FileDestination, MemoryDestination, PieceDestination
+from dfs.client.destination import FileDestination, MemoryDestination
 from dfs.client.download.chunk_map import ChunkMap, ChunkWalk
+from dfs.client.download.prefetch import STALL_TIMEOUT, Borrow, InMemory, Prefetch
 from dfs.client.download.read import read_into
-from dfs.client.download.replicas import ChunkRange
 from dfs.client.errors import ChunkUnreadable, FileGone, LocalFileError, OutputExists
 from dfs.client.progress import Meter
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile, IDiskLock
 from dfs.protocol.messages import ChunkInfo, FileInfo
-from dfs.protocol.values import CHUNK_SIZE, Properties
+from dfs.protocol.values import Properties
 from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import IThreads
-
-InMemory = TypeVar("InMemory", MemoryDestination, PieceDestination)
-Borrow = Callable[[int, int], bool]
-"""Gets the bytes that a stream holds, and those that it wants to read ahead beside them.  Returns whether it may."""
+from dfs.runtime.periodic import call_every
 
 DOWNLOAD_PARALLEL = 4  # chunks in flight where nobody said how many
-PORTION_LENGTH = 8 << 20  # bytes of a coded chunk that a stream reads as one, unless a single shard has more
 CODED_MEMORY = 128 << 20  # bytes of coded chunks that a download into a file holds at once
 READ_LENGTH = 1 << 20
 MAX_BASE_LENGTH = 200  # bytes of the target's name in the temporary one's: file systems allow 255
@@ -247,71 +239,18 @@ async def stream_chunks(
     memory: int | None = None,
     borrow: Borrow | None = None,
 ) -> None:
-    """Pass chunks to ``write`` in order, with a read-ahead of at most ``parallel``.  Each is verified before its first
-    byte is written.  A long coded chunk counts as several; see :func:`_portions`.
-
-    :param memory: the most bytes that are held.  None takes ``parallel`` chunks of CHUNK_SIZE, or two larger ones.
-    :param borrow: is asked before each read ahead, which may then exceed ``memory``.
+    """Pass chunks to ``write`` in order.  Each is verified before its first byte is written.  The other arguments are
+    those of :class:`Prefetch`.
     """
-
-    async def load(wanted: ChunkRange) -> InMemory:
-        destination = kind(wanted.offset, wanted.length)
-        await read_into(context, wanted, destination, meter)
-        return destination
-
-    def may_read_ahead(length: int) -> bool:
-        held = sum(count for count, _ in ahead)
-        if not ahead:
-            return True
-        if len(ahead) >= parallel:
-            return False
-        if borrow is not None:
-            return borrow(held, length)
-        fits = held + length <= (memory or parallel * CHUNK_SIZE)
-        is_second_chunk = memory is None and len(ahead) < 2  # by default two chunks are held, however large
-        return fits or is_second_chunk
-
-    coming: deque[ChunkRange] = deque()
-    ahead: deque[tuple[int, Deferred[InMemory]]] = deque()
-    has_begun = False
+    prefetch = Prefetch(context, chunks, kind, parallel, meter, memory, borrow)
     try:
-        while True:
-            if not coming and len(ahead) < parallel:
-                part = await chunks.take()
-                if part is not None:
-                    coming.extend(_portions(part[1], memory))
-
-            if coming and may_read_ahead(coming[0].length):
-                wanted = coming.popleft()
-                if borrow is not None and not has_begun:
-                    # The first read has the disks to itself, and streams that begin together all find memory for it.
-                    ahead.append((wanted.length, succeed(await load(wanted))))
-                    has_begun = True
-                else:
-                    ahead.append((wanted.length, Deferred.fromCoroutine(load(wanted))))
-            elif ahead:
-                await write(await ahead.popleft()[1])
+        while (portion := await prefetch.next()) is not None:
+            if borrow is not None and prefetch.is_deep:
+                with call_every(context.runtime.reactor, STALL_TIMEOUT, prefetch.shed):
+                    await write(portion)
             else:
-                break
+                await write(portion)
+            del portion  # it no longer counts as held
     except Exception:
-        for _, each in ahead:
-            each.cancel()
-        await DeferredList([each for _, each in ahead], consumeErrors=True)  # their ends are not what ended us
+        await prefetch.cancel()
         raise
-
-
-def _portions(wanted: ChunkRange, memory: int | None) -> Iterator[ChunkRange]:
-    """The ranges in which a stream reads a chunk.  A long coded chunk is read by whole shards, because each has a
-    SHA-256 of its own.  Only what does not fit into ``memory`` is cut further, and then checked by its CRCs alone."""
-    chunk = wanted.chunk
-    end = wanted.offset + wanted.length
-    max_length = min(PORTION_LENGTH, memory or PORTION_LENGTH)
-    step = chunk.length
-    if chunk.stripe is not None and wanted.length > max_length:
-        shard = -(-chunk.length // chunk.stripe.scheme.data)
-        step = shard * max(1, max_length // shard)
-    if memory is not None and min(step, wanted.length) > memory:
-        step = memory
-    for start in range(wanted.offset - wanted.offset % step, end, step):
-        first = max(start, wanted.offset)
-        yield evolve(wanted, offset=first, length=min(start + step, end) - first)

@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from dfs.client.context import Context
+from dfs.client.context import UPLOAD_MEMORY, Context
 from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
@@ -52,6 +52,10 @@ from dfs.runtime.locks import Lock, locked
 
 _log = Logger()
 
+DISK_BACKLOG = 64 << 20
+"""Bytes in flight for each disk of a stripe, however much memory there is.  More would only wait for that disk, delay
+short uploads, and come near the timeouts."""
+
 
 class Upload:
     """Stores the chunks of one granted upload in parallel, renews its lease meanwhile, and commits it.
@@ -77,10 +81,13 @@ class Upload:
         senders = SENDERS
         self._workers = PARALLEL
         self._memory = context.upload_memory
+        useful = max(UPLOAD_MEMORY, DISK_BACKLOG * scheme.pieces if scheme else 0)
+        self._weight = max(1.0, self._memory.size / useful)  # how often each byte counts, so that no more are in flight
         if parallel is not None:
             senders = parallel
             self._workers = parallel
             self._memory = ByteSemaphore(parallel * MAX_CHUNK_SIZE)
+            self._weight = 1.0
         if count is not None:
             self._workers = min(self._workers, max(1, count))
         self._context = context
@@ -175,7 +182,7 @@ class Upload:
             self._memory.release(spare)
 
         try:
-            stored = await self._storing.store(body, partial(keep, body.memory))
+            stored = await self._storing.store(body, partial(keep, int(self._weight * body.memory)))
         except Exception:
             keep(0)
             raise
@@ -192,7 +199,8 @@ class Upload:
         self._first = None
         if body is None:
             return None
-        await self._memory.acquire(held := min(self._storing.memory_for(body), self._memory.size))
+        held = min(int(self._weight * self._storing.memory_for(body)), self._memory.size)
+        await self._memory.acquire(held)
         return body, held
 
     async def _renew(self) -> None:

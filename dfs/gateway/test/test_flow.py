@@ -9,9 +9,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.context.policies import POLICY_TTL
+from dfs.client.download.prefetch import MAX_READ_AHEAD
 from dfs.client.upload import known_hash
 from dfs.gateway import bodies
-from dfs.gateway.memory import MAX_DOWNLOAD, MAX_SHARD, MemoryBudget, Share
+from dfs.gateway.memory import MAX_SHARD, MemoryBudget, Share
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.values import file_digest
 from dfs.simulation.cluster.cluster import ClusterSettings
@@ -38,12 +39,21 @@ class ShareTests(SynchronousTestCase):
         return share
 
     def test_two_read_ahead(self):
-        """Two downloads each read one shard ahead, and no more."""
+        """Two downloads can each read one shard ahead."""
         shares = [self.download(), self.download()]
         self.assertEqual([each.borrow(MAX_SHARD, MAX_SHARD) for each in shares], [True, True])
-        self.assertEqual(self.memory.users.held.total, 2 * MAX_DOWNLOAD)
-        shares.pop().release()
-        self.assertFalse(shares[0].borrow(MAX_DOWNLOAD, 1))
+        self.assertEqual(self.memory.users.held.total, 4 * MAX_SHARD)
+
+    def test_large_machine(self):
+        """With more memory uploads get more and a download reads further ahead, but the cache stays as it is."""
+        usual = self.memory
+        self.memory = MemoryBudget(Clock(), 2048 * MIB)
+        self.assertEqual((self.memory.uploads.size, self.memory.cache.free), (512 * MIB, usual.cache.free))
+        share = self.download()
+        self.assertTrue(all(share.borrow(held, MAX_SHARD) for held in range(0, MAX_READ_AHEAD, MAX_SHARD)))
+        self.assertFalse(share.borrow(MAX_READ_AHEAD, 1))
+        share.borrow(2 * MAX_SHARD, 0)
+        self.assertEqual(self.memory.users.held.total, 2 * MAX_SHARD)
 
     def test_borrowed_memory_goes_back(self):
         """A download stops reading ahead once others need the memory, so four all read whole shards."""

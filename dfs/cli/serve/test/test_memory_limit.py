@@ -13,9 +13,10 @@ from dfs.serve.index_memory import WARN_FROM, needed
 
 class MemoryTests(SynchronousTestCase):
     def test_default(self):
-        """It grows with the limit up to the usual one, and more disks leave less."""
-        found = [gateway_memory(limit * MIB, 2, disks) // MIB for limit, disks in ((256, 1), (256, 4), (8192, 4))]
-        self.assertEqual(found, [58, 55, 512])
+        """It grows with the limit up to 2 GiB, and more disks leave less."""
+        cases = {(256, 1): 58, (256, 4): 55, (2048, 4): 512, (4096, 4): 512, (8192, 4): 1024, (65536, 4): 2048}
+        found = {(limit, disks): gateway_memory(limit * MIB, 2, disks) // MIB for limit, disks in cases}
+        self.assertEqual(found, cases)
 
     def test_left_for_indexes(self):
         """The 120 million pieces of doc/internals/scale.md fit into 4 GiB, but not into 3."""

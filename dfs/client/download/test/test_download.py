@@ -10,7 +10,7 @@ from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.download import download
+from dfs.client.download import prefetch
 from dfs.client.download.download import partial_path
 from dfs.client.download.fetch import Fetch
 from dfs.client.download.read import read_into
@@ -141,7 +141,8 @@ class WholeTests(DownloadCase):
     def test_stream_of_large_chunks(self) -> None:
         """Of larger chunks fewer are fetched ahead, so that they hold no more memory; two always."""
         for usual, wanted in ((CHUNK, 4), (CHUNK // 2, 2), (CHUNK // 16, 2)):
-            self.patch(download, "CHUNK_SIZE", usual)
+            self.patch(prefetch, "CHUNK_SIZE", usual)
+            self.patch(prefetch, "MAX_READ_AHEAD", usual)
             got, most = bytearray(), 0
 
             async def write(data: bytearray) -> None:
