@@ -23,7 +23,7 @@ from dfs.client.names import check_name
 from dfs.client.progress import Observer
 from dfs.client.recipes import RecipeQueue
 from dfs.client.small.requests import SharedRequests
-from dfs.client.upload.begin import GivenProperties, UploadOptions
+from dfs.client.upload.begin import GivenProperties, UploadOptions, with_reserved_part
 from dfs.client.upload_route import Uploadable, upload_any
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, TooManyParts, UploadGone
@@ -97,8 +97,19 @@ class Multipart:
         options = UploadOptions(
             upload.name, chunk_size, upload.replication, None, False, part=key, committed=answers.append
         )
+        usual_copies, _ = await self._context.policies.copies(upload.name, None)
+        if upload.replication == usual_copies:  # else only the leader's placement can tell whether the part is coded
+            options = await with_reserved_part(self._context, options)
         result = await upload_any(self._requests, source, options.with_properties(properties), progress)
-        return Part(number, result.file_id, result.size, answers[0].created_ms, answers[0].properties)
+        if answers:
+            return Part(number, result.file_id, result.size, answers[0].created_ms, answers[0].properties)
+
+        # The commit of a reserved id does not answer with the part.
+        page = await self._context.ask(m.ListParts(upload.name, upload.upload_id, number - 1, 1), m.PartPage)
+        if page.parts and page.parts[0].version == result.file_id:
+            return page.parts[0]
+        now_ms = int(1000 * self._context.runtime.wall_time())
+        return Part(number, result.file_id, result.size, now_ms, None)  # it was replaced or used up just now
 
     async def copy_part(
         self, upload: MultipartUpload, number: int, source: Source, properties: Properties | None = None

@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from dfs.client.small.requests import SharedRequests
-from dfs.client.upload.begin import UploadOptions
+from dfs.client.upload.begin import UploadOptions, with_reserved_part
 from dfs.client.upload_route import upload_any
 from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import GetRecipe, Recipe
@@ -49,7 +49,7 @@ async def store_recipes(requests: SharedRequests, name: str) -> None:
             data = recipe_codec.encode(recipe)
             key = PartKey(recipe.file.file_id, 0, recipe.first_row, hashlib.sha256(data).digest())
             options = UploadOptions(name, MIN_CHUNK_SIZE, recipe.file.replication, 1, False, part=key)
-            await upload_any(requests, data, options)
+            await upload_any(requests, data, await with_reserved_part(requests.context, options))
             if recipe.first_row + len(recipe.rows) == recipe.count:
                 return
 

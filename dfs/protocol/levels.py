@@ -76,6 +76,7 @@ SITE_LEVEL = LEVEL_9  # the census counts the lost sites that are survived, and 
 WITNESS_LEVEL = LEVEL_9  # `dfs serve` knows a witness by the name of its member, and leaves it its vote
 CROWDING_LEVEL = LEVEL_9  # the leader may put more shards on a machine than the policy says, if the others are full
 REBOOT_LEVEL = LEVEL_9  # a chunk server says that it stops, and repair waits for a whole machine
+RESERVED_PARTS_LEVEL = LEVEL_9  # a part of a multipart upload, and a recipe, may have a reserved id
 
 LEVEL = LEVEL_9
 """This program's feature level: no ``Since`` in its messages is higher."""

@@ -30,7 +30,7 @@ from dfs.client.small.shards import CodedPut
 from dfs.client.upload.begin import ABORT_TIMEOUT, UploadOptions, abort_upload
 from dfs.client.upload.known_hash import chunk_sha256, known_hash_of
 from dfs.client.upload.shared import SlotBody, as_copy, describe, slot_length
-from dfs.client.upload.sources import READ_LENGTH, BufferedBody, ISource
+from dfs.client.upload.sources import READ_LENGTH, BufferedBody, ChunkBody, ISource
 from dfs.client.upload.stripe import code_on_a_thread, memory_to_code
 from dfs.client.upload.upload import show_digest, upload_stream
 from dfs.protocol.blocks import piece_crcs
@@ -51,7 +51,7 @@ from dfs.protocol.messages import (
     WholeChunk,
 )
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import FileSpec, file_digest
+from dfs.protocol.values import FileSpec, file_digest, label_name
 from dfs.runtime.byte_semaphore import holding_any
 from dfs.runtime.concurrency import gather
 from dfs.runtime.timeout import result_within
@@ -67,14 +67,15 @@ def _held(content: bytes) -> BufferedBody:
 
 @implementer(ISource)
 class HeldSource:
-    """An upload source for a small file whose bytes are all in memory; see
+    """An upload source for one chunk whose bytes have all arrived; see
     :class:`dfs.client.upload.sources.ISource`."""
 
-    def __init__(self, content: bytes) -> None:
-        self.size: int | None = len(content)
-        self._left = [_held(content)] if content else []
+    def __init__(self, content: bytes | ChunkBody) -> None:
+        body = _held(content) if isinstance(content, bytes) else content
+        self.size: int | None = body.length
+        self._left = [body] if body.length else []
 
-    async def next_body(self) -> BufferedBody | None:
+    async def next_body(self) -> ChunkBody | None:
         """The file's only chunk on the first call, and None after that."""
         return self._left.pop() if self._left else None
 
@@ -93,7 +94,7 @@ async def upload_small(
     size = len(content)
     began = context.runtime.reactor.seconds()
     spec = evolve(options.spec or FileSpec(), fence=context.fence) if context.fence else options.spec
-    upload = NewUpload(options.name, size, options.replaces, options.properties, spec)
+    upload = NewUpload(options.name, size, options.replaces, options.properties, spec, options.part)
     file = SmallUpload(upload, options.chunk_size_for(size), options.replication, options.scheme)
     writer = SmallWriter(requests, file, content)
     if not (file_id := await writer.write()):
@@ -121,6 +122,7 @@ class SmallWriter:
         self._context = requests.context
         self._file = file
         self._name = file.upload.name
+        self._label = self._name if file.upload.part is None else label_name(self._name, file.upload.part)
         self._content = content
         self.sha256 = b""
         self.degraded = False
@@ -184,7 +186,7 @@ class SmallWriter:
             return 0
         if (begun := await self._requests.reserve(self._file)) is None:
             return 0
-        coded = CodedPut(begun, begun.note + self._name, WholeChunk(len(self._content), self.sha256), shards)
+        coded = CodedPut(begun, begun.note + self._label, WholeChunk(len(self._content), self.sha256), shards)
         put_shards = partial(self._requests.put_coded, self._name, coded)
         return await self._finish(begun, put_shards if begun.placement.scheme else partial(self._put, begun))
 
@@ -219,7 +221,7 @@ class SmallWriter:
 
     async def _put(self, begun: BegunUpload) -> bool:
         content = self._content
-        label = begun.note + self._name
+        label = begun.note + self._label
         crcs = piece_crcs(memoryview(content))
         chunk = SmallChunk(
             begun.file_id, begun.generation, len(content), crcs[0], self.sha256, begun.mac, label, crcs[1:]

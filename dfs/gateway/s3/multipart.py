@@ -88,7 +88,7 @@ async def upload_part(call: Call) -> Response:
     upload = await _upload(call)
     payload = call.payload(_wanted_checksum(upload)[0])
     chosen = call.services.config.chunk_size
-    source = payload.stream(chosen, is_part=True)
+    source = await payload.source(chosen, is_part=True)
     describe = partial(payload.describe, Properties())
     await call.fs.multipart.upload_part(upload, part_number, source, describe, chunk_size=chosen)
     return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})

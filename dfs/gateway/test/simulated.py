@@ -4,6 +4,7 @@ import io
 import json
 import tempfile
 import time
+from functools import partial
 from http.client import HTTPResponse
 from types import SimpleNamespace
 
@@ -14,6 +15,7 @@ from botocore.exceptions import ClientError
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import lifecycle as client_lifecycle
+from dfs.gateway import services
 from dfs.gateway.console.routes import API
 from dfs.gateway.s3 import lifecycle
 from dfs.gateway.server import Gateway
@@ -46,6 +48,9 @@ class GatewayCase(SynchronousTestCase):
     def setUp(self):
         self.cluster = cluster = SimulatedCluster(World(1), self.settings)
         host = cluster.world.host("gateway")
+        if self.settings.short_circuit:
+            cluster.machine.add(host)
+            self.patch(services, "connect", partial(services.connect, disk=host.disk))
         host.wall_offset = time.time() - host.wall_time()  # boto3 signs with the real time
         for member in cluster.meta.values():  # before the start, or health would report a clock that has jumped
             member.host.wall_offset = host.wall_offset

@@ -22,7 +22,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.security.keys import NOWHERE, KeyRing, Spread
 from dfs.protocol.security.labels import label_evidence
-from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Label, label_note
+from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Label, label_name, label_note
 
 VALID_MS = 3_600_000
 
@@ -31,7 +31,7 @@ def note_for(peer: PeerInfo, upload: NewUpload | CreateUpload | UploadRecord) ->
     """The part of a file's properties that goes into the labels of its replicas.  It is "" for an older writer, which
     would not store it, and for a part of a multipart upload.
     """
-    return "" if peer.level < LEVEL_5 or getattr(upload, "part", None) else label_note(upload.name, upload.properties)
+    return "" if peer.level < LEVEL_5 or upload.part else label_note(upload.name, upload.properties)
 
 
 class Grants:
@@ -93,7 +93,8 @@ class Grants:
             if not upload.generation:
                 return upload
             note = note_for(peer, part)
-            evidence = label_evidence(Label(note + part.name, part.size, request.chunk_size, request.replication))
+            name = part.name if part.part is None else label_name(part.name, part.part)
+            evidence = label_evidence(Label(note + name, part.size, request.chunk_size, request.replication))
             grant = self._keys.sign(kind, upload.file_id, index, upload.generation, expires_ms, evidence, spread)
             return GrantedUpload(upload.file_id, upload.generation, grant.mac, note)
 

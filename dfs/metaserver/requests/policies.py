@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable
 
-from attrs import evolve
-
 from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
@@ -18,7 +16,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LARGE_CHUNKS_LEVEL, SHARDS_LEVEL
+from dfs.protocol.levels import LARGE_CHUNKS_LEVEL, RESERVED_PARTS_LEVEL, SHARDS_LEVEL
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, capacity_for, does_not_fit, policy_for
 from dfs.protocol.values import BLOCK, NodeState
 
@@ -45,12 +43,14 @@ class PolicyRequests:
         """
         leader = self._leading()
         state = leader.conversions
+        reserves_parts = peer.level >= RESERVED_PARTS_LEVEL and leader.feature_level.has(RESERVED_PARTS_LEVEL)
         if state.has_policies is False:
-            return m.FolderPolicy("", None)
+            return m.FolderPolicy("", None, reserves_parts=reserves_parts)
         found: m.FolderPolicy = await self._database.read_stale(conversions.policy_of, request.folder)
         large = _large_chunk(leader, found.policy.scheme) if found.policy and peer.level >= LARGE_CHUNKS_LEVEL else 0
         fast_shards = leader.feature_level.has_fast_shards
-        return evolve(found, is_behind=len(state.waiting) > MAX_BACKLOG, large_chunk=large, fast_shards=fast_shards)
+        is_behind = len(state.waiting) > MAX_BACKLOG
+        return m.FolderPolicy(found.folder, found.policy, is_behind, large, fast_shards, reserves_parts)
 
     async def use_fast_shards(self, request: m.UseFastShards) -> m.Done:
         await self._leading().feature_level.pin(FAST_SHARDS)

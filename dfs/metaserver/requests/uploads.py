@@ -193,6 +193,8 @@ class UploadRequests:
         check_replication(request.replication)
         if not request.uploads:
             raise BadRequest("a batch of no uploads")
+        if any(upload.part for upload in request.uploads):
+            raise BadRequest("a part cannot begin in this kind of batch")
         reservation = leader.allocation.reserve(peer)
         length = sum(upload.size for upload in request.uploads)
         quorum = leader.write_quorum(request.replication)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
-from dfs.protocol.levels import FAST_SHARDS_LEVEL, LEVEL_5, LEVEL_6
+from dfs.protocol.levels import FAST_SHARDS_LEVEL, LEVEL_5, LEVEL_6, RESERVED_PARTS_LEVEL
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MessageText
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.redundancy import Policy, Scheme
@@ -29,7 +29,7 @@ class FolderPolicy:
     default.  Without a policy stored files stay as they are, and new ones get three copies.  ``is_behind`` tells a
     writer of level 5 that many chunks wait for their conversion, so that it codes even short ones itself.
     ``large_chunk`` is the chunk size for long files, or 0 for the usual ones.  With ``fast_shards`` a writer gives each
-    shard a fast hash in place of a SHA-256.
+    shard a fast hash in place of a SHA-256.  With ``reserves_parts`` a NewUpload may have a ``part``.
     """
 
     folder: Name
@@ -37,6 +37,7 @@ class FolderPolicy:
     is_behind: Annotated[bool, Since(LEVEL_5)] = False
     large_chunk: Annotated[U32, Since(LEVEL_6)] = 0
     fast_shards: Annotated[bool, Since(FAST_SHARDS_LEVEL)] = False
+    reserves_parts: Annotated[bool, Since(RESERVED_PARTS_LEVEL)] = False
 
 
 @record

@@ -44,7 +44,8 @@ class SharedChunk:
 @record
 class StoreFiles:
     """Give ids to small or medium files, store them and commit them.  The fields are those of ReserveUploads, and each
-    upload has its chunk.  Empty files need no memory, so any writer may send those."""
+    upload has its chunk.  Empty files need no memory, so any writer may send those.  A part that comes alone may
+    be as long as its chunk size."""
 
     operation: Operation
     chunk_size: U32

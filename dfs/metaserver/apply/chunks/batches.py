@@ -270,13 +270,13 @@ def add_ordinary(
     state: Transaction, reserved: ReservedUpload, item: ChunkCommit, steady: set[NodeNumber], wall_ms: int
 ) -> bool:
     """The fast path for a small file: write its final records at once, and return True.  Returns False and writes
-    nothing unless it has all its replicas at steady nodes, a free name, and fits its quota.
+    nothing unless it is no part, has all its replicas at steady nodes, a free name, and fits its quota.
     """
     upload = reserved.upload
     nodes = tuple(map(attrgetter("node"), item.replicas))
     if not reserved.replication <= len(nodes) == len(steady.intersection(nodes)):
         return False
-    if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
+    if upload.part is not None or upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
         return False
     if upload.spec and (upload.spec.lock or names.is_fenced(state, upload.spec.fence)):
         return False

@@ -100,8 +100,7 @@ def check_new(state: Transaction, part: CreateUpload | NewUpload) -> None:
     """Check that a new file could take its name now, so that no byte is sent in vain.  The commit checks again.  Raises
     FileExists, PreconditionFailed, BadRequest, QuotaExceeded.
     """
-    is_part = isinstance(part, CreateUpload) and part.part is not None
-    if part.replaces == NOTHING and not is_part and state.name(part.name) is not None:
+    if part.replaces == NOTHING and part.part is None and state.name(part.name) is not None:
         raise FileExists(f"{quoted(part.name)} exists already", hint="delete it first, or choose another name")
     check_version(state, part.name, part.replaces)
     check_properties(part.properties)

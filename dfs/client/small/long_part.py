@@ -1,0 +1,97 @@
+"""Stores a part of a multipart upload that is one long chunk, with one log entry (doc/adr/reserved-ids.md).
+
+It goes as a medium file does on the chunk servers' machine: one StoreFiles request stores it from shared memory under a
+reserved id.  It shares that request with nobody.  After any failure it is sent as a stream, which tries again or finds
+the reason.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from attrs import evolve
+from twisted.logger import Logger
+
+from dfs.client.context import Context
+from dfs.client.context.shared_memory import SharedMemory
+from dfs.client.progress import Meter, Observer
+from dfs.client.results import UploadResult
+from dfs.client.small.transfer import HeldSource
+from dfs.client.upload.begin import UploadOptions, with_scheme
+from dfs.client.upload.shared import describe, move, slot_length
+from dfs.client.upload.sources import BufferedBody, ChunkBody, IReceivingSource
+from dfs.client.upload.upload import show_digest, upload_stream
+from dfs.protocol.errors import InternalError
+from dfs.protocol.messages import FilesStored, NewUpload, StoreFiles
+from dfs.protocol.values import file_digest
+from dfs.runtime.byte_semaphore import holding_any
+
+_log = Logger()
+
+
+async def upload_long_part(
+    context: Context, source: IReceivingSource, options: UploadOptions, progress: Observer | None
+) -> UploadResult:
+    """Store a part that comes from the network.  It is a stream unless it tells its size, fits one chunk, and the
+    servers read this client's memory.  Raises what an upload raises.
+    """
+    shared = context.shared_memory
+    size = source.size
+    if not size or shared is None or not shared.is_usable:
+        return await upload_stream(context, source, options, progress)
+
+    seconds = context.runtime.reactor.seconds
+    began = seconds()
+    options = await with_scheme(context, options, size)
+    chunk_size = options.chunk_size or await source.choose_chunk_size(options.large_chunk)
+    options = evolve(options, chunk_size=chunk_size)
+    if size > chunk_size:
+        return await upload_stream(context, source, options, progress)
+
+    body = await source.next_body()
+    memory = min(slot_length(size, options.scheme), context.upload_memory.size)
+    result = await holding_any([context.upload_memory], memory, partial(_store, context, shared, body, options))
+    if result is None:
+        return await upload_stream(context, HeldSource(body), options, progress)
+    source.stored(body)
+    Meter(seconds, size, progress).advance(size)
+    return evolve(result, seconds=seconds() - began)
+
+
+async def _store(
+    context: Context, shared: SharedMemory, body: ChunkBody, options: UploadOptions
+) -> UploadResult | None:
+    """Try once to store and commit the part.  None means that this try will never become the part."""
+    size = body.length
+    scheme = options.scheme
+    if (slot := shared.take(slot_length(size, scheme))) is None:
+        return None
+
+    properties = options.final_properties() if options.final_properties else options.properties
+    upload = NewUpload(options.name, size, options.replaces, properties, options.spec, options.part)
+    shape = options.chunk_size_for(size), options.replication
+    if isinstance(body, BufferedBody):  # moving empties the list, and a stream may still need the bytes
+        body = evolve(body, segments=[*body.segments])
+
+    is_done = False
+    try:
+        moved = await context.runtime.threads.run(move, body, slot)
+        try:
+            chunk = await describe(context, moved, scheme)
+        except InternalError as error:
+            _log.warn("a part of {name} is coded again: {error}", name=options.name, error=error)
+            return None
+        answer = await context.mutate(
+            lambda operation: StoreFiles(operation, *shape, (upload,), scheme, slot.address, (chunk,)), FilesStored
+        )
+        is_done = not answer.has_failed
+    finally:
+        shared.give_back(slot, is_done)
+
+    if answer.has_failed:
+        shared.hold_off("the servers did not store a part from it")
+    (file_id,) = answer.ids
+    if not file_id:
+        return None
+    is_degraded = scheme is None and answer.copies < options.replication
+    return UploadResult(options.name, file_id, size, show_digest(file_digest(chunk.sha256)), 1, is_degraded, size, 0, 0)
