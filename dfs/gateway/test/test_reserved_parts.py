@@ -15,6 +15,7 @@ from dfs.metaserver.tables import schema
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.levels import LEVEL_8
+from dfs.protocol.redundancy import is_shard, position_of
 from dfs.protocol.values import CHUNK_SIZE, PartKey
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.cluster.inspection import leader_of
@@ -136,6 +137,16 @@ class SharedMemoryTests(Case):
         self.assert_completes()
         pool = self.gateway.services.http.memory.users
         self.assertEqual(pool.free, pool.size)
+
+    def test_data_shards_take_turns(self):
+        """The data shards of the parts lie evenly on the disks, so that a download uses all of them."""
+        self.cluster.chunks["chunk-1"].crash()
+        self.advance(self.settings.suspect_after + 5)
+        for number in range(1, 9):
+            self.send(number, MEDIUM)
+        held = [server.store.index.page(b"", 999)[0] for _, server in self.cluster.chunk_servers()]
+        data = [sum(is_shard(each.index) and position_of(each.index) < 2 for each in found) for found in held]
+        self.assertEqual(data, [4, 4, 4, 4])
 
     @slow
     def test_abort_leaves_nothing(self):
