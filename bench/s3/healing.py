@@ -10,7 +10,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from random import Random
-from statistics import median
+from statistics import mean
 
 from bench.lab.disks import run
 from bench.s3.load import rate
@@ -24,7 +24,7 @@ LARGE_COUNT = 40
 MIN_LARGE_COUNT = 16  # with fewer, a few jobs that run at once are the whole heal
 SMALL_SIZE = 64 << 10
 SMALL_COUNT = 200
-GET_PAUSE = 0.05
+GET_PAUSE = 0.02
 PATIENCE = 600.0
 
 # The shares of the disk's former bytes at which the parts of a heal begin and end.
@@ -84,7 +84,7 @@ class Heal:
 
         return {
             "heal beside small GETs, MiB/s": (self._used() - before) / MIB / (time.monotonic() - began),
-            "a small GET during the heal, median, ms": median(times),
+            "a small GET during the heal, mean, ms": mean(times),  # the median jumps between idle and busy disks
             "a small GET during the heal, 90th percentile, ms": sorted(times)[len(times) * 9 // 10],
         }
 
