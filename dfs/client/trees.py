@@ -119,7 +119,7 @@ class Trees:
         path_of = LocalFolder(context.disk, context.runtime.threads, os.path.abspath(os.fspath(out)), prefix, real_path)
         meter = Meter(context.runtime.reactor.seconds, None, progress)
         infos = self._listing(under(prefix)) if files is None else files
-        await DownloadMany(self._requests, infos, path_of, force, skip_same, sync, told, meter).run(parallel)
+        await DownloadMany(self._requests, infos, path_of, force, skip_same, sync, told, meter, parallel).run()
 
     async def has_same_bytes(self, path: str, info: FileInfo) -> bool:
         """Whether a local file has the bytes of a stored one.  Raises LocalFileError if it cannot be read."""

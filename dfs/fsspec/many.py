@@ -12,8 +12,10 @@ from typing import Any
 
 from dfs.client import api, blocking
 from dfs.client.errors import FileNotFound
-from dfs.client.many import MAX_BYTES, Budget, Ended, Pair
+from dfs.client.in_flight import MAX_BYTES, Budget, Window
+from dfs.client.many import Ended, Pair
 from dfs.client.progress import Observer, Progress
+from dfs.client.reactor_thread import reactor_thread
 from dfs.client.trees import PARALLEL_FILES
 
 
@@ -58,6 +60,7 @@ def get_together(
     for folder in {os.path.dirname(os.path.abspath(path)) for _, path in pairs}:
         os.makedirs(folder, exist_ok=True)
     budget = Budget(PARALLEL_FILES)
+    window = Window(reactor_thread().reactor, PARALLEL_FILES)
 
     async def download(client: api.Client, name: str, path: Any) -> None:
         with callback.branched(name, path) as child:
@@ -71,7 +74,8 @@ def get_together(
             info = await client.stat(name)
         except FileNotFound:
             return False
-        await budget.holding(info.size, info.chunk_size, partial(download, client, name, path))
+        work = partial(download, client, name, path)
+        await budget.holding(info.size, info.chunk_size, partial(window.holding, work))
         callback.relative_update(1)
         return True
 

@@ -9,7 +9,7 @@ from typing import Any
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client import many
+from dfs.client import in_flight
 from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, DFSError, LocalFileChanged, LocalFileError, OutputExists
 from dfs.client.folders import under
@@ -219,9 +219,10 @@ class SideBySideTests(SynchronousTestCase):
             return opened(path, *arguments, **options)
 
         self.patch(self.disk, "open", open_counted)
+        self.wide_window = self.patch(in_flight, "FIRST_WINDOW", 16)
 
     def leave_room_for_three(self) -> None:
-        self.patch(many, "MAX_BYTES", (16 + many.READ_AHEAD) * MAX_SMALL + 3 * self.SIZE)
+        self.patch(in_flight, "MAX_BYTES", (16 + in_flight.READ_AHEAD) * MAX_SMALL + 3 * self.SIZE)
 
     def upload(self, **options: Any) -> int:
         """Upload the files, and return how many were in flight at most."""
@@ -250,6 +251,17 @@ class SideBySideTests(SynchronousTestCase):
         """Files of several chunks go side by side, both ways."""
         self.assertEqual((self.upload(chunk_size=CHUNK), self.download()), (8, 8))
 
+    def test_window(self) -> None:
+        """Downloads begin two at a time.  They become more while they are quick, and never while they are slow."""
+        self.wide_window.restore()
+        self.upload()
+        self.assertGreater(self.download(), 3)
+        for server in self.cluster.servers.values():
+            server.heads_after = in_flight.MAX_FILE_SECONDS
+        began = self.cluster.world.clock.now
+        self.assertEqual(self.download(force=True), 2)
+        self.assertGreater(self.cluster.world.clock.now - began, 7 * in_flight.MAX_FILE_SECONDS)  # one by one
+
     def test_bytes_of_medium_files(self) -> None:
         """No more medium files are read or written than the budget has room for, also not ahead of their turn."""
         self.leave_room_for_three()
@@ -262,7 +274,7 @@ class SideBySideTests(SynchronousTestCase):
 
     def test_beyond_the_budget(self) -> None:
         """A file that is larger than the whole budget goes alone."""
-        self.patch(many, "MAX_BYTES", (16 + many.READ_AHEAD + 1) * MAX_SMALL)
+        self.patch(in_flight, "MAX_BYTES", (16 + in_flight.READ_AHEAD + 1) * MAX_SMALL)
         self.assertEqual((self.upload(chunk_size=CHUNK), self.download()), (1, 1))
 
     def test_parallel(self) -> None:
