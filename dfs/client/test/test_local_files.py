@@ -83,13 +83,16 @@ class LocalFilesTests(TestCase):
             file.write(b"head" + stored)
         self.machine.released.set()
         piece = ChunkInfo(0, bytes(32), 1, len(content), hashlib.sha256(content).digest(), ())
-        return self.files(60.0).copy(ReplicaPlace("hung", self.path, 4, None), piece, destination)
+        self.moves = []
+        place = ReplicaPlace("hung", self.path, 4, None)
+        return self.files(60.0).copy(place, piece, destination, lambda: self.moves.append(None))
 
     async def test_steps(self):
         """A long piece takes few jobs if its destination keeps what is read, and else little memory at a time."""
         content = os.urandom(LONG_STEP_LENGTH + 5)
         self.assertTrue(await self.copy(content, content + b"next", kept := PieceDestination(0, len(content))))
         self.assertEqual((b"".join(kept.pieces) == content, self.machine.opened), (True, 2))
+        self.assertEqual(len(self.moves), 2)  # so the hedge does not take it for silent
         self.machine.opened = 0
         self.assertTrue(await self.copy(content, content + b"next", copied := MemoryDestination(0, len(content))))
         self.assertEqual((copied.data == content, self.machine.opened), (True, LONG_STEP_LENGTH // STEP_LENGTH + 1))
