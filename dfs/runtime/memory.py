@@ -16,12 +16,11 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from dfs.runtime.capacity import memory_share
 from dfs.runtime.periodic import until_next
 
-MALLOC = {
-    -3: 8 << 20,  # M_MMAP_THRESHOLD: only larger blocks are mapped each time
-    -8: 1,  # M_ARENA_MAX: all threads share what is free
-}
+M_ARENA_MAX = -8
+M_MMAP_THRESHOLD = -3
 M_TRIM_THRESHOLD = -1
 M_PERTURB = -6
+MAX_HEAP_BLOCK = 8 << 20  # only larger blocks are mapped each time
 MAX_FREE_BYTES = 128 << 20  # free bytes at most
 IDLE_CHECK_INTERVAL = 5.0  # seconds
 COLLECT_AFTER = 0.25  # seconds in which a failed transfer winds up
@@ -35,10 +34,18 @@ def _call(name: str, *arguments: int) -> None:
         getattr(CDLL(None), name)(*arguments)
 
 
+def use_one_arena() -> None:
+    """Have all threads share what is free.  Call it before the first thread starts: glibc keeps every arena that it has
+    made, and malloc_trim leaves up to 64 MiB at the end of each further one.
+    """
+    _call("mallopt", M_ARENA_MAX, 1)
+
+
 def keep_freed_memory() -> None:
     """Have glibc use freed memory again.  A server also calls :func:`release_when_idle`."""
-    for parameter, value in (*MALLOC.items(), (M_TRIM_THRESHOLD, memory_share(MAX_FREE_BYTES, 16))):
-        _call("mallopt", parameter, value)
+    use_one_arena()
+    _call("mallopt", M_MMAP_THRESHOLD, MAX_HEAP_BLOCK)
+    _call("mallopt", M_TRIM_THRESHOLD, memory_share(MAX_FREE_BYTES, 16))
 
 
 def wipe_freed_memory() -> None:

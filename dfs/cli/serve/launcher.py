@@ -36,6 +36,7 @@ from dfs.cli.serve.host import MAX_DATAGRAM, PLUGINS, RELEASE_TIMEOUT, Host, Log
 from dfs.cli.serve.ports import MAX_DESCRIPTORS, GatewayPorts
 from dfs.runtime.capacity import memory_kills, usable_cores, usable_memory
 from dfs.runtime.hangup import handle_hangup, survive_hangup
+from dfs.runtime.memory import use_one_arena
 from dfs.runtime.units import format_size
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, Start
 from dfs.serve.members import VOTERS
@@ -128,6 +129,7 @@ class Launcher:
 
     def __init__(self, processes: int, disks: int, log: Log) -> None:
         prepare_for_sharing()
+        use_one_arena()  # a host has threads before its servers are built
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._processes = processes
         self._disks = disks
