@@ -159,6 +159,7 @@ class EncryptedFile:
         self._folder_key = folder_key
         self._entropy = entropy
         self._key: algorithms.AES | None = None  # once its header is known to be written
+        self._distrusts_cache = False
         self._writing = threading.Lock()  # ranges that do not overlap may share a block
 
     @property
@@ -202,8 +203,11 @@ class EncryptedFile:
     def pread(self, length: int, offset: int) -> bytes:
         key = self.stored_key()
         skip = offset % BLOCK
-        stored = self._file.pread(skip + length + BLOCK, START + offset - skip)
-        end = len(stored) - BLOCK
+        # Past the cache, the filler would cost a further page, and the next read would have to go back for that page.
+        is_inside = self._distrusts_cache and not (offset + length) % UNIT and offset + length <= self.size()
+        filler = 0 if is_inside else BLOCK
+        stored = self._file.pread(skip + length + filler, START + offset - skip)
+        end = len(stored) - filler
         if end <= skip:
             return b""
         if key is None:
@@ -280,6 +284,7 @@ class EncryptedFile:
         to it.
         """
         self._file.distrust_cache()
+        self._distrusts_cache = True
         self._key = None
 
     def close(self) -> None:

@@ -91,7 +91,7 @@ class Worker:
                     raise self._other_bytes()
                 raise DiskFailed(f"{self._node} read a replica wrongly once", nodes=(self._node,))
 
-        reading = await self._store.open_reader(ref)
+        reading = await self._store.open_in_turns(ref)
         try:
             self._check_source(job, reading)
             request = copy_request(ref, job.length, job.sha256, job.targets, job.grant, reading.footer.description)

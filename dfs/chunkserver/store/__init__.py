@@ -9,6 +9,7 @@
       packed_reads   reads of many small replicas in one call
       group_sync     group commit: one sync for many replicas
       gathering      delays healed replicas, so that they share a sync
+      turns          jobs take turns at the disk, so that they read long runs
       damage         rechecks a replica after a failed read, then quarantines it
       stats          the disk's errors, damaged replicas and last scrub, kept across restarts
       copies         the facts by which one of two copies of a replica may go

@@ -2,6 +2,9 @@
 
 Nobody waits for a healed replica as a client waits for an upload, and they come in millions.  One that comes alone does
 not wait: gathering begins when two overlap.
+
+Large replicas go on as soon as their bytes are worth a flush.  The leader orders only a few copies for one disk at a
+time, so the whole heal would stand still while they all waited for one more.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from dfs.chunkserver.store.group_sync import GroupSync
 
 MAX_GROUP_SIZE = 32  # replicas that go on at once
+MAX_GROUP_BYTES = 32 << 20  # a spinning disk takes several times as long to write these as to flush them
 IDLE_TIMEOUT = 1.0  # seconds without another replica after which they go on
 MAX_DELAY = 3.0  # seconds that the first of them waits at most
 OVERLAP_WINDOW_SECONDS = 6.0  # seconds after the last overlap for which replicas are gathered
@@ -34,14 +38,15 @@ class Gathering:
         self._clock = clock
         self._groups = groups
         self._waiting: list[Deferred[None]] = []
+        self._waiting_bytes = 0
         self._inside = 0
         self._first = self._until = float("-inf")
         self._timer: IDelayedCall | None = None
         self._is_stopped = False
 
-    async def with_others(self, publish: Callable[[], Awaitable[T]]) -> T:
+    async def with_others(self, publish: Callable[[], Awaitable[T]], length: int = 0) -> T:
         """Wait briefly for other healed replicas, then call ``publish`` together with theirs, so that they share a
-        sync.
+        sync.  ``length`` is that of the replica.
         """
         now = self._clock.seconds()
         if self._inside:
@@ -49,7 +54,7 @@ class Gathering:
         self._inside += 1
         try:
             if now < self._until and not self._is_stopped:
-                await self._turn(now)
+                await self._turn(now, length)
             return await publish()
         finally:
             self._inside -= 1
@@ -63,21 +68,22 @@ class Gathering:
             self._timer.cancel()
             self._go()
 
-    def _turn(self, now: float) -> Deferred[None]:
+    def _turn(self, now: float, length: int) -> Deferred[None]:
         if self._timer is None:
             self._first = now
         else:
             self._timer.cancel()
         self._waiting.append(turn := Deferred[None]())
-        wait = (
-            0.0 if len(self._waiting) >= MAX_GROUP_SIZE else max(0.0, min(IDLE_TIMEOUT, self._first + MAX_DELAY - now))
-        )
+        self._waiting_bytes += length
+        is_full = len(self._waiting) >= MAX_GROUP_SIZE or self._waiting_bytes >= MAX_GROUP_BYTES
+        wait = 0.0 if is_full else max(0.0, min(IDLE_TIMEOUT, self._first + MAX_DELAY - now))
         self._timer = self._clock.callLater(wait, self._go)
         return turn
 
     def _go(self) -> None:
         waiting = self._waiting
         self._waiting = []
+        self._waiting_bytes = 0
         self._timer = None
         with ExitStack() as stack:
             for groups in self._groups:

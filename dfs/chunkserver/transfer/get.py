@@ -78,7 +78,8 @@ class Gets:
         self._hosts[host] += 1
         try:
             wanted = WantedRange(request.offset, request.length, from_disk=request.from_disk or host == SERVERS)
-            reading = await self._store.open_reader(ref, wanted)
+            open_replica = self._store.open_in_turns if host == SERVERS else self._store.open_reader
+            reading = await open_replica(ref, wanted)
         except BaseException:
             self._leave(host)
             raise

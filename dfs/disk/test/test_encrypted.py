@@ -4,6 +4,7 @@ import errno
 import hashlib
 import hmac
 import os
+from itertools import product
 from random import Random
 
 from Crypto.Cipher import AES
@@ -54,6 +55,15 @@ class EncryptedFileTests(SynchronousTestCase):
             self.assertEqual(self.disk.stat("/f").length, plain.size())
             self.assertEqual(self.disk.open("/f").pread(length, offset), plain.pread(length, offset))
             self.assertEqual(self.content(), plain.pread(1 << 20, 0))
+
+    def test_past_the_cache(self):
+        """Reads past the cache give the same bytes, up to the end of the file and beyond it."""
+        for size in (2 * UNIT - 1, 2 * UNIT, 2 * UNIT + 1):
+            content = self.random.randbytes(size)
+            self.file.pwrite([content], 0)
+            self.file.distrust_cache()
+            for offset, end in product((0, 7, UNIT), (UNIT, 2 * UNIT, 3 * UNIT)):
+                self.assertEqual(self.file.pread(end - offset, offset), content[offset:end])
 
     def test_several_batches(self):
         """A write and a read that are longer than the buffer, and begin and end anywhere, are exact."""

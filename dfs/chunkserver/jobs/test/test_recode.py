@@ -51,7 +51,7 @@ class Store:
     def __init__(self, held):
         self.held = held
 
-    async def open_reader(self, ref, wanted):
+    async def open_in_turns(self, ref, wanted):
         assert wanted.from_disk, "a proof must not be content with the cache"
         content, sha256 = b"".join(self.held[ref.index][0]), self.held[ref.index][1]
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.store import damage, saved
-from dfs.chunkserver.store.gathering import IDLE_TIMEOUT, MAX_DELAY, MAX_GROUP_SIZE
+from dfs.chunkserver.store.gathering import IDLE_TIMEOUT, MAX_DELAY, MAX_GROUP_BYTES, MAX_GROUP_SIZE
 from dfs.chunkserver.store.store import MAX_READ_BACKS
 from dfs.chunkserver.store.test.test_crash import DyingThreads
 from dfs.chunkserver.test.fakes import InlineThreads, sha256_of
@@ -78,6 +78,18 @@ class GatheringTests(PackedCase):
         self.clock.advance(IDLE_TIMEOUT)
         self.assertEqual([self.successResultOf(each).file_id for each in healing], list(range(1, 21)))
         self.assertEqual((disk.shared, self.store.packed.groups.syncs - syncs), ((10, 10), 1))
+
+    def test_large(self) -> None:
+        """Large replicas go on once their bytes are worth a flush, because the leader may order no further one."""
+        self.overlap()
+        for _ in range(2):
+            waiting = []
+            for _ in range(4):
+                self.assertFalse(any(each.called for each in waiting))
+                publishing = self.store.healed.with_others(lambda: succeed(None), MAX_GROUP_BYTES // 4)
+                waiting.append(Deferred.fromCoroutine(publishing))
+                self.clock.advance(0)
+            self.assertEqual([self.successResultOf(each) for each in waiting], [None] * 4)
 
     def test_longest(self) -> None:
         """A steady trickle does not hold the first replica for ever."""
