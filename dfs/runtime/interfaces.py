@@ -74,6 +74,7 @@ class Runtime:
     :ivar names: the host names that were looked up.
     :ivar seals_loopback: whether connections within this machine are encrypted too.
     :ivar cores: processors of the machine.
+    :ivar memory: bytes of the machine, or the limit of its container.
     :ivar budget: the memory for coding jobs.  All servers of a process have the same one.
     :ivar neighbours: the local Raft members, which run in this process, by cluster id and name, each as a
         :class:`dfs.raft.quiescence.LocalMember`.
@@ -90,6 +91,7 @@ class Runtime:
     names: Names = Factory(lambda self: Names(self.reactor, self.threads.run), takes_self=True)
     seals_loopback: bool = False
     cores: int = 2
+    memory: int = 8 << 30
     budget: Budget = Factory(lambda: Budget(CODING_MEMORY))
     neighbours: LocalServers = Factory(dict)
     chunk_servers: dict[tuple[bytes, str], Any] = Factory(dict)

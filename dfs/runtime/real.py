@@ -11,7 +11,7 @@ from typing import Any
 from attrs import evolve
 
 from dfs.runtime.budget import CODING_MEMORY, Budget
-from dfs.runtime.capacity import memory_share
+from dfs.runtime.capacity import usable_memory
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import UNBOUNDED, LocalServers, Runtime
 from dfs.runtime.names import Names
@@ -26,7 +26,8 @@ ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encr
 """From the environment only, so that it holds for every program that uses dfs."""
 
 # Of this process:
-_BUDGET = Budget(memory_share(CODING_MEMORY, 8))
+_MEMORY = usable_memory()
+_BUDGET = Budget(min(CODING_MEMORY, _MEMORY // 8))
 _LOCAL_SERVERS: LocalServers = {}
 _CHUNK_SERVERS: dict[tuple[bytes, str], Any] = {}
 
@@ -48,6 +49,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         names=Names(reactor, threads.workers("names", MAX_LOOKUPS).run),  # slow ones keep no disk waiting
         seals_loopback=encrypt == "always",
         cores=os.cpu_count() or 1,
+        memory=_MEMORY,
         budget=_BUDGET,
         neighbours=_LOCAL_SERVERS,
         chunk_servers=_CHUNK_SERVERS,

@@ -8,7 +8,10 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import remote_file
+from dfs.client.destination import MemoryDestination
 from dfs.client.download import long_read, prefetch
+from dfs.client.download.chunk_map import ChunkMap
+from dfs.client.download.download import stream_chunks
 from dfs.client.download.prefetch import STALL_TIMEOUT
 from dfs.client.errors import ChunkUnreadable
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -114,6 +117,30 @@ class StreamTests(Case):
         self.clock.advance(5.0)
         self.successResultOf(streaming)
         self.assertTrue(self.got == CONTENT)
+
+    def test_reader_slows_down(self):
+        """Borrowed memory goes back as the read-ahead shrinks, so a reader that stalls later keeps none in vain."""
+        held, spare = [], []
+
+        def borrow(holds, more):
+            held.append(holds + more)
+            return True
+
+        async def take(data):
+            await self.take(data)
+            await self.cluster.sleep(10 * READ_SECONDS if len(self.got) > 2 * SHARD else 0)
+            spare.append(held[-1] - (len(self.begun) - len(spare)) * SHARD)
+
+        self.seconds_for(self.file.stream(take, memory=SHARD, borrow=borrow))
+        self.assertLessEqual(max(spare[2:]), 0)
+
+    def test_little_memory(self):
+        """In a small container a stream holds only its part of the memory."""
+        context = self.fs._context
+        small = evolve(context, runtime=evolve(context.runtime, memory=3 * SHARD * prefetch.MEMORY_PART))
+        chunks = ChunkMap(small, self.file.info, None).walk(0, len(CONTENT))
+        self.seconds_for(stream_chunks(small, chunks, MemoryDestination, lambda got: self.take(got.data), 4))
+        self.assertEqual(max(each.total() for each in self.begun), 3)
 
     def test_cancelled_reader(self):
         """Cancelling ends the reads that run, and those that wait for their turn never begin."""
