@@ -10,7 +10,9 @@ from __future__ import annotations
 from functools import partial
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
+from zope.interface import implementer
 
 from dfs.client.context import Context
 from dfs.client.context.shared_memory import SharedMemory
@@ -19,21 +21,51 @@ from dfs.client.results import UploadResult
 from dfs.client.small.transfer import HeldSource
 from dfs.client.upload.begin import UploadOptions, with_scheme
 from dfs.client.upload.shared import describe, move, slot_length
-from dfs.client.upload.sources import BufferedBody, ChunkBody, IReceivingSource
-from dfs.client.upload.upload import show_digest, upload_stream
+from dfs.client.upload.sources import BufferedBody, ChunkBody, IReceivingSource, ISource
+from dfs.client.upload.upload import memory_weight, show_digest, upload_stream
 from dfs.protocol.errors import InternalError
 from dfs.protocol.messages import FilesStored, NewUpload, StoreFiles
 from dfs.protocol.values import file_digest
-from dfs.runtime.byte_semaphore import holding_any
+from dfs.runtime.cleanup import Afterwards
+from dfs.runtime.concurrency import after, cancellable
+from dfs.runtime.timeout import result_within
 
 _log = Logger()
+
+ARRIVAL_TIMEOUT = 10.0
+"""Seconds for which the bytes of a part are waited for.  A slower part becomes a stream, because only the lease of a
+stream tells the leader that the multipart upload is in use."""
+
+
+@implementer(ISource)
+class ArrivingSource:
+    """An upload source for one chunk that is still being received; see :class:`dfs.client.upload.sources.ISource`."""
+
+    def __init__(self, size: int, arriving: Deferred[ChunkBody]) -> None:
+        self.size: int | None = size
+        self._left = [arriving]
+
+    async def next_body(self) -> ChunkBody | None:
+        """The only chunk on the first call, and None after that."""
+        return await cancellable(self._left.pop()) if self._left else None
+
+    async def check_unchanged(self) -> None:
+        """Do nothing: received bytes cannot change."""
+
+    def close(self) -> None:
+        """Do nothing: this source has no open file."""
+
+
+def _give_up(arriving: Deferred[ChunkBody]) -> None:
+    """Stop receiving a chunk that nobody waits for.  The error that has ended the upload is told instead of its own."""
+    arriving.addErrback(lambda _: None).cancel()
 
 
 async def upload_long_part(
     context: Context, source: IReceivingSource, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    """Store a part that comes from the network.  It is a stream unless it tells its size, fits one chunk, and the
-    servers read this client's memory.  Raises what an upload raises.
+    """Store a part that comes from the network.  It is a stream unless it tells its size, fits one chunk, arrives
+    quickly, and the servers read this client's memory.  Raises what an upload raises.
     """
     shared = context.shared_memory
     size = source.size
@@ -48,9 +80,15 @@ async def upload_long_part(
     if size > chunk_size:
         return await upload_stream(context, source, options, progress)
 
-    body = await source.next_body()
-    memory = min(slot_length(size, options.scheme), context.upload_memory.size)
-    result = await holding_any([context.upload_memory], memory, partial(_store, context, shared, body, options))
+    arriving = Deferred.fromCoroutine(source.next_body())
+    with Afterwards(partial(_give_up, arriving)):
+        await result_within(context.runtime.reactor, ARRIVAL_TIMEOUT, after(arriving))
+        if not arriving.called:
+            return await upload_stream(context, ArrivingSource(size, arriving), options, progress)
+        body = await cancellable(arriving)
+
+    memory = int(memory_weight(context, options.scheme) * slot_length(size, options.scheme))
+    result = await context.upload_memory.holding(memory, partial(_store, context, shared, body, options))
     if result is None:
         return await upload_stream(context, HeldSource(body), options, progress)
     source.stored(body)

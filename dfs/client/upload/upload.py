@@ -57,6 +57,16 @@ DISK_BACKLOG = 64 << 20
 short uploads, and come near the timeouts."""
 
 
+def memory_weight(context: Context, scheme: Scheme | None) -> float:
+    """How often each byte of a chunk counts against the client's upload memory.
+
+    The weight keeps the chunks in flight to DISK_BACKLOG for each disk of a stripe, or to UPLOAD_MEMORY if that is
+    more.
+    """
+    useful = max(UPLOAD_MEMORY, DISK_BACKLOG * scheme.pieces if scheme else 0)
+    return max(1.0, context.upload_memory.size / useful)
+
+
 class Upload:
     """Stores the chunks of one granted upload in parallel, renews its lease meanwhile, and commits it.
 
@@ -81,8 +91,7 @@ class Upload:
         senders = SENDERS
         self._workers = PARALLEL
         self._memory = context.upload_memory
-        useful = max(UPLOAD_MEMORY, DISK_BACKLOG * scheme.pieces if scheme else 0)
-        self._weight = max(1.0, self._memory.size / useful)  # how often each byte counts, so that no more are in flight
+        self._weight = memory_weight(context, scheme)
         if parallel is not None:
             senders = parallel
             self._workers = parallel

@@ -5,9 +5,13 @@ from random import Random
 
 from attrs import evolve
 from botocore.exceptions import ClientError
+from twisted.internet.error import ConnectionLost
+from twisted.python.failure import Failure
 
 from dfs.client.context.policies import POLICY_TTL
 from dfs.client.recipes import ROUND_INTERVAL
+from dfs.client.small.long_part import ARRIVAL_TIMEOUT
+from dfs.client.upload import upload
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.apply import commands
 from dfs.metaserver.cluster.feature_level import FeatureLevel
@@ -67,6 +71,12 @@ class Case(GatewayCase):
         self.s3.upload_part(**self.upload, PartNumber=number, Body=body)
         self.sent[number] = body
         return self.entries - before
+
+    def begin_part(self, number):
+        """Send the headers of a part that has the bytes LONG.  Returns its socket."""
+        path = f"/box/parts?partNumber={number}&uploadId={self.upload['UploadId']}"
+        self.sent[number] = LONG
+        return self.begin("PUT", path, b"", self.signed("PUT", path) | {"Content-Length": str(len(LONG))})
 
     def assert_completes(self):
         """The parts that were sent last make the object, with the ETags of their bytes."""
@@ -153,8 +163,7 @@ class SharedMemoryTests(Case):
         """An abort removes the parts, also one whose bytes were still arriving."""
         before = self.records()
         self.send(1, LONG)
-        path = f"/box/parts?partNumber=2&uploadId={self.upload['UploadId']}"
-        socket = self.begin("PUT", path, b"", self.signed("PUT", path) | {"Content-Length": str(len(LONG))})
+        socket = self.begin_part(2)
         socket.protocol.dataReceived(LONG[:1000])
         self.advance(0.1)
         self.s3.abort_multipart_upload(**self.upload)
@@ -197,9 +206,61 @@ class SharedMemoryTests(Case):
         self.assert_completes()
 
     @slow
+    def test_many_at_once(self):
+        """However much memory the gateway has, only DISK_BACKLOG bytes of parts wait for each disk."""
+        self.patch(upload, "UPLOAD_MEMORY", 0)
+        self.patch(upload, "DISK_BACKLOG", len(LONG) // 2)
+        for node in self.cluster.chunks.values():
+            node.host.disk.freeze()
+            self.cluster.world.clock.callLater(2.0, node.host.disk.thaw)
+        sockets = [self.begin_part(number) for number in (1, 2)]
+        for socket in sockets:
+            socket.protocol.dataReceived(LONG)
+        self.advance(1.0)
+        self.assertEqual(self.fs._context.shared_memory._in_use, 1)
+        self.assertEqual([self.answer(socket).status for socket in sockets], [200, 200])
+
+    @slow
     def test_older_member(self):
         """While a metadata member of 0.6.0 may be left, every part is a stream."""
         self.patch(FeatureLevel, "has", lambda _, level: level <= LEVEL_8)
         self.advance(POLICY_TTL + 1)
         self.assertEqual([self.send(1, LONG), self.send(2, SMALL)], [3, 3])
         self.assert_completes()
+
+
+class SlowSenderTests(Case):
+    """The bytes of a part take longer than a lease to reach a gateway on the servers' machine."""
+
+    settings = evolve(SharedMemoryTests.settings, lease=2 * ARRIVAL_TIMEOUT)
+
+    def begin_slowly(self):
+        socket = self.begin_part(1)
+        for at in range(5):
+            socket.protocol.dataReceived(LONG[at * 1000 : (at + 1) * 1000])
+            self.advance(ARRIVAL_TIMEOUT / 2)
+        return socket
+
+    @slow
+    def test_not_idle(self):
+        """Its upload is not ended with the idle ones."""
+        socket = self.begin_slowly()
+        self.assertEqual(self.cluster.run(self.fs._context.ask(m.EndIdleUploads(), m.UploadsEnded)).count, 0)
+        socket.protocol.dataReceived(LONG[5000:])
+        self.assertEqual(self.answer(socket).status, 200)
+        self.assert_completes()
+
+    @slow
+    def test_ends_early(self):
+        """Nothing stays of a part whose sender vanishes, or whose upload was aborted before it became a stream."""
+        pool = self.gateway.services.http.memory.users
+        before = self.records()
+        self.begin_slowly().protocol.connectionLost(Failure(ConnectionLost()))
+        self.assertEqual((self.records(), pool.free), (before, pool.size))
+
+        socket = self.begin_part(1)
+        socket.protocol.dataReceived(LONG[:MIB])
+        self.advance(0.1)
+        self.s3.abort_multipart_upload(**self.upload)
+        self.assertIn(b"NoSuchUpload", self.answer(socket).content)
+        self.assertEqual((self.records(), pool.free), (before, pool.size))
