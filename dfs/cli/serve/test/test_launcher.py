@@ -1,5 +1,6 @@
 """The process that the user started ends in time, whatever its supervisor does."""
 
+import os
 import subprocess
 import sys
 
@@ -17,6 +18,26 @@ print(flush=True)
 while True:
     signal.pause()
 """
+
+ARENAS = """
+import ctypes, threading
+from dfs.cli.serve import launcher
+launcher.SHARED_MODULES = ()
+link = launcher.Launcher(1, 1, None)
+thread = threading.Thread(target=bytes, args=[1000])
+thread.start()
+thread.join()
+ctypes.CDLL(None).malloc_stats()
+link.finish(0)
+"""
+
+
+class MemoryTests(SynchronousTestCase):
+    def test_one_arena(self):
+        """A thread of a forked process gets no malloc arena of its own, whose free end would never go back."""
+        environment = {name: value for name, value in os.environ.items() if name != "MALLOC_ARENA_MAX"}
+        done = subprocess.run([sys.executable, "-c", ARENAS], capture_output=True, env=environment, check=True)
+        self.assertEqual(done.stderr.count(b"Arena "), 1)
 
 
 class DefaultTests(SynchronousTestCase):
