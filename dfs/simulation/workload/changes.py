@@ -10,10 +10,14 @@ from itertools import count
 from typing import Any, Protocol
 
 from attrs import evolve
+from zope.interface import implementer
 
 from dfs.client import Client, Properties, Source
 from dfs.client.errors import DFSError, FileExists, FileGone, FileNotFound, PreconditionFailed, UploadGone
+from dfs.client.small.transfer import HeldSource
+from dfs.client.upload.sources import ChunkBody, IReceivingSource
 from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.concurrency import pause
 from dfs.simulation.faults.context import FaultContext
 from dfs.simulation.history.versions import CHANGING, Condition, Effect, State, Version, VersionHistory
@@ -40,6 +44,17 @@ class Work(Protocol):
 
     async def finish(self, files: Client) -> None:
         """Read everything after the faults have ended, and check the recorded history."""
+
+
+@implementer(IReceivingSource)
+class Received(HeldSource):
+    """A part as a gateway hands over a long one, so that it takes that route (:mod:`dfs.client.small.long_part`)."""
+
+    async def choose_chunk_size(self, large: int) -> int:
+        return CHUNK_SIZE
+
+    def stored(self, body: ChunkBody) -> None:
+        """Do nothing: it has no temporary file."""
 
 
 def always(state: object) -> bool:
@@ -123,6 +138,7 @@ class Changes:
     async def parts(self, files: Client, dice: Dice, name: str) -> None:
         multipart = files.multipart
         stamp = next(self._stamps)
+        is_received = self._faults.cluster.settings.short_circuit and stamp % 2 == 0
         parts = {}
         upload = await multipart.begin(name, _stamped(stamp))
         for number in [1 + dice.below(3) for _ in range(3)]:
@@ -131,7 +147,8 @@ class Changes:
                 parts[number] = await multipart.copy_part(upload, number, source), content
             else:
                 content = _content(dice)
-                parts[number] = await multipart.upload_part(upload, number, content), content
+                given = Received(content) if is_received else content
+                parts[number] = await multipart.upload_part(upload, number, given), content
         if dice.chance(0.8):
             chosen, contents = zip(*parts.values(), strict=True)
             options, condition = self._condition(dice, name)
