@@ -47,7 +47,10 @@ class ArrivingSource:
 
     async def next_body(self) -> ChunkBody | None:
         """The only chunk on the first call, and None after that."""
-        return await cancellable(self._left.pop()) if self._left else None
+        if not self._left:
+            return None
+        body: ChunkBody = await cancellable(self._left.pop())
+        return body
 
     async def check_unchanged(self) -> None:
         """Do nothing: received bytes cannot change."""
