@@ -4,7 +4,6 @@
 - :mod:`~dfs.mount.channel`: answers the kernel's requests; :mod:`~dfs.mount.operations`: their handlers;
 - :mod:`~dfs.mount.callers`: the process behind a request, and its signals;
 - :mod:`~dfs.mount.namespace`: names, folders and attributes; :mod:`~dfs.mount.listing`: an open folder;
-- :mod:`~dfs.mount.scans`: fetches names ahead for programs that look up files in order;
 - :mod:`~dfs.mount.files`: open files, and when they are stored; :mod:`~dfs.mount.local_copy`: their bytes until then;
 - :mod:`~dfs.mount.locks`: ``flock`` and ``fcntl`` locks;
 - :mod:`~dfs.mount.inodes`: the files and folders that the kernel knows.
