@@ -81,6 +81,13 @@ class StreamTests(Case):
         self.assertEqual({count for each in self.begun for count in each.values()}, {1})
         self.assertEqual(max(map(len, self.begun)), 4)
 
+    def test_fast_disks(self):
+        """While each portion comes quickly, the read-ahead stays short although the reader waits."""
+        self.patch(prefetch, "FAST_RATE", SHARD / (2 * READ_SECONDS))
+        self.patch(prefetch, "SHORT_READ_AHEAD", 2 * SHARD)
+        self.seconds_for(self.file.stream(self.take, memory=SHARD, borrow=lambda holds, more: True))
+        self.assertEqual(max(map(len, self.begun)), 2)
+
     def test_slow_reader(self):
         """Once the reader sets the pace, only one portion is read ahead."""
         ahead = []
