@@ -16,6 +16,7 @@ from dfs.protocol.errors import (
     BadRequest,
     Busy,
     Cancelled,
+    DeadlinePassed,
     DFSError,
     Disconnected,
     FileNotFound,
@@ -374,3 +375,14 @@ class RouteTests(SynchronousTestCase):
         attempts.not_connected("a:1", WrongCluster("other"))
         attempts.not_connected("b:1", Disconnected("dead"))
         self.assertRaises(DFSError, attempts.not_connected, "b:1", Forbidden("no"))
+
+
+class SilentLeaderTests(SynchronousTestCase):
+    def test_another_is_next(self):
+        """After the former leader's machine was silent, another member is tried, wherever the turn stood."""
+        addresses = ("a:1", "b:1", "c:1")
+        for first in range(len(addresses)):
+            route = Route(addresses, first)
+            route.follow("b:1")
+            Attempts(route, addresses).not_connected(route.next_address(), DeadlinePassed("it is silent"))
+            self.assertNotEqual(route.next_address(), "b:1")
