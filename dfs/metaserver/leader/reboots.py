@@ -21,6 +21,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.records import DesiredState, Standing
 from dfs.protocol.levels import REBOOT_LEVEL
 from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import machine_of
 
 
 def after_stop(leader: Leader, number: int) -> list[Command]:
@@ -129,9 +130,29 @@ def _machine_runs(leader: Leader, number: int, entry: ChunkServerEntry) -> bool:
     host = entry.record.machine
     if any(_answers(leader, each) for each in services.roster.living_on(host)):
         return True
+    if _has_moved(leader, entry):
+        return True
 
     reported_at, report = leader.machine_reports.get(host, (0.0, None))
     if report is None:
         return False
     is_missing = any(label.name == entry.record.name for label in report.absent)
     return is_missing or reported_at > leader.liveness.heard_last(number) + services.config.suspect_after
+
+
+def _has_moved(leader: Leader, entry: ChunkServerEntry) -> bool:
+    """Whether an awaited node's machine is back at another address, as a pod is after each restart.
+
+    A `dfs serve` there has the name that the node was named after.  It must have come up after the node left, because a
+    disk keeps its name when it is moved to another machine.
+    """
+    if not entry.life.is_awaited:
+        return False
+    roster = leader.services.roster
+    name = machine_of(entry.record.name)
+    for host, (_, report) in leader.machine_reports.items():
+        if any(label.machine == name for label in report.present):
+            others = (roster.entry(each) for each in roster.living_on(host) if _answers(leader, each))
+            if any(other and other.record.since > entry.record.since for other in others):
+                return True
+    return False
