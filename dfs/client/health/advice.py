@@ -891,7 +891,9 @@ def _better_scheme(facts: Facts) -> list[Advice]:
         return []
     if fitting(better, working) < facts.bytes * (1 - present.overhead / better.overhead):
         return []
-    if better.overhead > present.overhead and small_machines(facts.layout):  # they could not take their share
+    sizes = machine_sizes(facts.layout)
+    is_too_small = any(sizes[host] < 2 * facts.bytes for host in small_machines(facts.layout))
+    if better.overhead > present.overhead and is_too_small:  # a copy of each file would soon fill it
         return []
 
     survived = machines_survived(better, machines)

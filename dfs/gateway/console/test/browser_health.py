@@ -194,7 +194,9 @@ class HealthTests(BrowserCase):
         self.assertEqual(self.document("retire", "--dry-run", disks[1])["disks"], ["nas1-2"])
         self.follow(self.until(lambda: self.health()["problems"][0]["advice"][1:], "the advice to retire")[0])
         self.until(lambda: [each["kind"] for each in self.health()["problems"]] == ["unused-folder"], "the folder")
-        self.follow(self.health()["advice"][0])
+        small_machine, scheme = self.health()["advice"][:2]
+        self.assertIn("nas2 has only", small_machine["text"])
+        self.follow(scheme)
         self.until(lambda: "or one machine" in self.health()["headline"], "a scheme that survives a machine")
 
     def test_filling(self):
