@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.client.errors import BadRequest, DFSError, Unavailable
+from dfs.client.errors import BadRequest, DFSError, FileNotFound, Unavailable
 from dfs.client.sync.mirror import removable
 from dfs.client.sync.mirror.catalog import owner_of
 from dfs.client.sync.mirror.locations import BucketLocation, directory_of, open_location
@@ -16,6 +16,7 @@ from dfs.protocol.messages import MirrorTarget, Refusal, TargetVerdict
 from dfs.runtime.errors import CommandFailed, UsageError
 
 PROBE = ".dfs-mirror.test"
+PROBE_TRIES = 3  # another test of the same target may replace or delete that object
 PATIENCE = 8.0  # seconds; somebody waits for the answer
 
 
@@ -66,12 +67,23 @@ async def _probe_bucket(setup: Setup, target: MirrorTarget) -> TargetVerdict:
                 raise BadRequest(f"{location.title} lies in this cluster itself", "name another cluster or service")
         state = await location.load()
 
-        written = setup.runtime.entropy(16).hex().encode()
-        await bucket.send("put_object", PROBE, written, Headers={})
-        read, _ = await bucket.read(PROBE)
-        await bucket.change("delete_object", PROBE)
-        if read != written:
+        for _ in range(PROBE_TRIES):
+            if await _gives_back(location, setup.runtime.entropy(16).hex().encode()):
+                break
+        else:
             raise BadRequest(f"{location.title} gave back other bytes than it was given", "choose another service")
 
         verdict = TargetVerdict(keeps_past=await bucket.has_versions())
         return evolve(verdict, owner=owner_of(state), owner_folder=state.folder) if state else verdict
+
+
+async def _gives_back(location: BucketLocation, written: bytes) -> bool:
+    """Write an object, read it and delete it.  Returns whether it had these bytes."""
+    bucket = location.bucket
+    await bucket.send("put_object", PROBE, written, Headers={})
+    try:
+        read, _ = await bucket.read(PROBE)
+    except FileNotFound:
+        return False
+    await bucket.change("delete_object", PROBE)
+    return read == written
