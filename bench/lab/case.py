@@ -67,6 +67,12 @@ class LabCase(ServeCase, Laboratory):
     host ``CLIENT``.
     """
 
+    def run_cleanups(self) -> None:
+        """Run the cleanups of a case that a program has driven.  Trial runs them only under its own runner."""
+        while self._cleanups:
+            function, arguments, keywords = self._cleanups.pop()
+            function(*arguments, **keywords)
+
     def setUp(self) -> None:
         super().setUp()
         self.environment = {name: value for name, value in self.environment.items() if not name.startswith("DFS_")}

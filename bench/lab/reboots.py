@@ -170,9 +170,7 @@ def main() -> None:
         for host in MACHINES:
             print(json.dumps(case.reboot(host, options.seconds)), flush=True)
     finally:
-        while case._cleanups:  # trial runs them only under its own runner
-            function, arguments, keywords = case._cleanups.pop()
-            function(*arguments, **keywords)
+        case.run_cleanups()
 
 
 if __name__ == "__main__":

@@ -240,9 +240,7 @@ def main() -> None:
                 print(f"{counts.reads} reads, {counts.writes} writes, {counts.flushes} flushes")
         print(*(line for line in case.running.errors.splitlines() if "steps down" in line), sep="\n")
     finally:
-        while case._cleanups:  # trial runs them only under its own runner
-            function, arguments, keywords = case._cleanups.pop()
-            function(*arguments, **keywords)
+        case.run_cleanups()
 
 
 if __name__ == "__main__":
