@@ -15,4 +15,4 @@ The packages, from the lowest layer up.  Each imports only lower ones::
 doc/internals/architecture.md says how they work together.
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"

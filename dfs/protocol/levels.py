@@ -61,7 +61,7 @@ ERASING_LEVEL = LEVEL_8
 files that are unfinished uploads in the served branch."""
 
 LEVEL_9 = 9
-"""0.7.0, which is not released yet: all that is new since 0.6.0."""
+"""0.7.0: stored targets of mirrors; a default history; witnesses and sites; reboots; slow disks; old clusters."""
 UPLOAD_ID_LEVEL = LEVEL_9  # a gateway reads the ids of uploads that begin with a letter
 AGE_LEVEL = LEVEL_9  # a state that is too old to compare is no fork; the tables keep the clocks of more starts
 SPARING_LEVEL = LEVEL_9  # after a fork, the trash keeps what the other branch may have restored
