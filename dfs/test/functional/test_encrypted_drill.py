@@ -11,9 +11,8 @@ from random import Random
 from dfs.gateway.test.clients import boto_client
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.test.functional.client_view import all_seen, differences, fill_home
-from dfs.test.functional.test_fire_drill import RELEASE_0_6_0
 from dfs.test.functional.test_minio import DOC, KEYS, NO_MINIO, GuideCase
-from dfs.test.functional.test_released import released_command
+from dfs.test.functional.test_released import RELEASE_0_6_0, released_command
 from dfs.test.functional.test_sync_s3 import aws_environment
 
 PHOTO = b"the-content-of-a-photo" * 9

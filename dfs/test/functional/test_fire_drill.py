@@ -12,11 +12,9 @@ from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, StandIn
 from dfs.gateway.test.clients import boto_client
 from dfs.test.functional.client_view import all_seen, differences, fill_home, objects_seen
 from dfs.test.functional.test_minio import NO_MINIO, GuideCase
-from dfs.test.functional.test_released import released_command
+from dfs.test.functional.test_released import RELEASE_0_5_0, RELEASE_0_6_0, released_command
 from dfs.test.functional.test_sync_s3 import aws_environment, bucket_contents
 
-RELEASE_0_5_0 = "368154ca"
-RELEASE_0_6_0 = "119efbed"
 HOOK = "http://127.0.0.1:9/events"  # nothing matches its rule, so it is never called
 
 # The manual stores the target (test_mirror.py).  These lines use a profile, and end when their work is done.
@@ -176,7 +174,9 @@ class ReleasedMirrorTests(StandInCase):
         self.service.profile = AMAZON  # 0.5.0 needs more of a service
         with released_command(self, RELEASE_0_5_0):
             self.assertEqual(self.document(*run)["files"], 1)
-        self.assertNotIn(b'"exposure"', self.service.objects()["photos/.dfs-mirror.json"].body)
+        state = self.service.objects()["photos/.dfs-mirror.json"].body
+        self.assertNotIn(b'"exposure"', state)
+        self.assertTrue(json.loads(state).get("source"), "0.5.0 could not read the cluster's lineage")
 
         admin.put_object(Bucket="photos", Key="new", Body=b"new")
         result = self.document(*run)

@@ -20,6 +20,8 @@ from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.cluster import RealClusterCase
 
 ARCHIVES = Path(__file__).parent.parent / "released"
+RELEASE_0_5_0 = "4d5e49e9"
+RELEASE_0_6_0 = "119efbed"
 SUMS = (ARCHIVES / "d9dc498" / "sums").read_text(encoding="utf-8")
 
 DIGESTS = """

@@ -20,12 +20,11 @@ from botocore.exceptions import ClientError
 from dfs.cli.cluster.config import claim
 from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.served import ServeCase
-from dfs.test.functional.test_released import check_command, released_command, unpack
+from dfs.test.functional.test_released import RELEASE_0_5_0, check_command, released_command, unpack
 
 APPLICATION = {"access_key_id": "APPKEY0123456789", "secret_access_key": "app-secret-0123456789"}
 ANNA = {"access_key_id": "anna", "secret_access_key": "anna-secret-0123456789"}
 CLEO = {"access_key_id": "cleo", "secret_access_key": "cleo-secret-0123456789"}
-RELEASE_0_5_0 = "4d5e49e9"
 PREVIOUS_RELEASE = "119efbed"
 EVENT_PORT = 9191  # of the target for bucket events that the disks of 119efbed name
 
