@@ -92,8 +92,10 @@ def _is_unmounted(path: str, found: FileSystem, around: Surroundings) -> bool:
 
     if found.mount == parent != "/":
         return False
-    a_mounted_disk_is_absent = any(disk.mount in (disk.path, os.path.dirname(disk.path)) for disk in around.absent)
-    return a_mounted_disk_is_absent or parent in MOUNT_FOLDERS
+
+    # A mounted disk is missed, and may be meant to come here.  One that a new disk has replaced is not missed.
+    missed = (disk for disk in around.absent if not disk.is_replaced)
+    return any(disk.mount in (disk.path, os.path.dirname(disk.path)) for disk in missed) or parent in MOUNT_FOLDERS
 
 
 def _is_unmounted_on_host(found: FileSystem, around: Surroundings) -> bool:

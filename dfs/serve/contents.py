@@ -252,6 +252,11 @@ def _chown(*words: str, path: str) -> str:
     return shlex.join(["sudo", "chown", *words, user, path])
 
 
+def how_to_create(path: str) -> str:
+    """Return the advice for a new folder that this user may not create."""
+    return f"run `sudo mkdir -p {shlex.quote(path)}` and `{_chown(path=path)}`"
+
+
 def _take_over(path: str) -> str:
     """Return the advice for a disk that this user may not read.  After a reinstall the disks belong to another uid, and
     a key that root has copied belongs to root.

@@ -28,7 +28,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve import namesakes
 from dfs.serve import record as records
-from dfs.serve.contents import SET_ASIDE, WATCHED_ENTRIES, FolderContents, read_folder
+from dfs.serve.contents import SET_ASIDE, WATCHED_ENTRIES, FolderContents, how_to_create, read_folder
 from dfs.serve.record import RECORD_FILES, DiskRecord
 from dfs.serve.system import ISystem, LockedFolder
 
@@ -335,6 +335,8 @@ class Disk:
             self.is_read_only = error.errno == errno.EROFS
             if error.errno == errno.EAGAIN:
                 return LEFT_LOCKED if await self.executor.run(self._system.is_left_locked, seen.folder) else IN_USE
+            if error.errno == errno.EACCES and seen.inode is None:
+                return f"cannot be created: {how_to_create(seen.path)}"
             return f"cannot be written: {error.reason}"
         self.is_read_only = False
         return ""

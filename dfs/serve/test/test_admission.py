@@ -50,6 +50,14 @@ class AdmissionTests(SynchronousTestCase):
             self.assertIn("should be mounted", refusal(path, True, ROOT, around), (path, around))
             self.assertIsNone(objection(path, True, ROOT, around, any_folder=True))
 
+    def test_after_a_replacement(self):
+        """The cluster forgets a replaced disk only after the repair.  Meanwhile `dfs serve --install` takes the same
+        folders that the service will take afterwards, because it must give them to the service's user.
+        """
+        around = Surroundings({}, [KnownDisk("/mnt/a", "/mnt/a", is_replaced=True)])
+        self.assertIsNone(objection("/srv/ssd", False, ROOT, around))
+        self.assertIn("should be mounted", refusal("/mnt/a", True, ROOT, around))
+
     def test_folder_inside_a_replaced_disk(self):
         """The owner is asked for a disk only while none is mounted."""
         around = Surroundings({}, [KnownDisk("/srv/a/dfs", "/srv/a")])

@@ -207,6 +207,18 @@ class MachineTests(MachineCase):
         self.patch(os, "geteuid", lambda: 54321)
         self.assertIn(f"`sudo chown 54321 '{path}'`", read_folder(RealSystem(), path, self.runtime).problem)
 
+    def test_folder_that_may_not_be_created(self):
+        """The owner is told how to make it for this user."""
+
+        def refuse(path, *_):
+            raise PermissionError(errno.EACCES, "Permission denied", path)
+
+        self.patch(os, "mkdir", refuse)
+        self.patch(os, "geteuid", lambda: 54321)
+        path = f"{self.a} 1"
+        message = self.assertRaises(CommandFailed, self.start, path).message
+        self.assertIn(f"`sudo mkdir -p '{path}'` and `sudo chown 54321 '{path}'`", message)
+
     def refusing(self, name):
         """Files of this name cannot be opened, as if they were another user's."""
 
