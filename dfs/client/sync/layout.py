@@ -19,11 +19,12 @@ from attrs import Factory, define, evolve, frozen
 
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.sync import aliases
-from dfs.client.sync.bucket import UNSUPPORTED, BadAnswer, Bucket, Refused
+from dfs.client.sync.bucket import ADDRESS_HINT, UNSUPPORTED, BadAnswer, Bucket, Refused
 from dfs.client.sync.compare import Entry, Listing
 from dfs.runtime.locks import Lock
 
 MAX_KNOWN_FOLDERS = 10_000
+PAGE_MARKERS = "ContinuationToken", "KeyMarker", "VersionIdMarker"
 
 
 @define
@@ -146,10 +147,19 @@ class Layout:
 
     async def _first_key(self, operation: str, beginning: str) -> str | None:
         """The first path that begins so in a listing of objects or of versions."""
-        prefix = self.bucket.prefix
-        page = await self.bucket.service.call(operation, Bucket=self.bucket.name, Prefix=prefix + beginning, MaxKeys=1)
-        rows = (row for kind in ("Contents", "Versions", "DeleteMarkers") for row in page.get(kind, ()))
-        return min((str(row.get("Key", "")).removeprefix(prefix) for row in rows), default=None)
+        bucket = self.bucket
+        asked: dict[str, object] = {"MaxKeys": 1}
+        while True:
+            page = await bucket.service.call(operation, Bucket=bucket.name, Prefix=bucket.prefix + beginning, **asked)
+            rows = [row for kind in ("Contents", "Versions", "DeleteMarkers") for row in page.get(kind, ())]
+            if rows or not page.get("IsTruncated"):
+                return min((str(row.get("Key", "")).removeprefix(bucket.prefix) for row in rows), default=None)
+
+            # A page may be empty though more follows, as when Amazon has passed over many delete markers.
+            after = {name: page[f"Next{name}"] for name in PAGE_MARKERS if page.get(f"Next{name}")}
+            if not after or after == asked:
+                raise Refused(f"{bucket.service.url} does not list objects as S3 does", ADDRESS_HINT)
+            asked = after
 
     # ---- writing
 

@@ -50,6 +50,7 @@ class Profile:
     :ivar write_gap: seconds within which a second write of a key gets 429, or with ``reorders`` lands before the first.
     :ivar folds_names: names that are equal in Unicode's form NFC are one object.
     :ivar hides_below: a listing lacks ``a/b`` while ``a`` has any version or a delete marker.
+    :ivar begins_empty: the first page of a listing of objects is empty, as at Amazon behind many delete markers.
     :ivar versions: "listed", "none", or "unnamed" for a listing without version ids.
     :ivar min_part: bytes.  Tests lower it, and ``page``, the keys in one answer to a listing.
     """
@@ -73,6 +74,7 @@ class Profile:
     reorders: bool = False
     folds_names: bool = False
     hides_below: bool = False
+    begins_empty: bool = False
     versions: str = "listed"
     min_part: int = 5 << 20
     page: int = 1000
@@ -444,6 +446,8 @@ class StandIn(ThreadingHTTPServer):
         return row if stored.body is None else row + elements(ETag=f'"{stored.etag}"', Size=len(stored.body))
 
     def _list(self, objects, query):
+        if self.profile.begins_empty and "continuation-token" not in query:
+            return document("ListBucketResult", elements(IsTruncated="true", NextContinuationToken="00"))
         after = bytes.fromhex(query.get("continuation-token", "")).decode()
         left = [each for each in objects if each.key > after]
         page = left[: min(self.profile.page, int(query.get("max-keys", 1000)))]

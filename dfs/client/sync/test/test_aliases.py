@@ -193,6 +193,16 @@ class MirrorTests(ServiceCase):
         self.assertNotEqual(self.attempt(f"run m {TARGET} --once"), 0)
         self.assertNotIn("p/star*", self.service.objects())
 
+    def test_empty_first_page(self):
+        """A listing that begins with an empty page does not hide the aliases, so a deleted file leaves none."""
+        self.serve(AMAZON, bad_name="[*]", begins_empty=True)
+        self.put("star*")
+        self.run_once()
+        self.assert_aliased("star*")
+        self.delete("star*")
+        self.run_once()
+        self.assert_aliased()
+
     def test_label_that_takes_time(self):
         """A listing waits for a label, whose answer comes later as that of a real thread does."""
         self.serve(AMAZON)
