@@ -263,14 +263,14 @@ def _only_warn() -> Iterator[None]:
 
 
 def _let_in(login: Login | None) -> tuple[str, bool]:
-    """Log in root and the user who has called sudo, and put `dfs` on that user's PATH.  Blocks.
+    """Log in root and the user who has called sudo, and put `dfs` on the PATH.  Blocks.
 
     Returns the name of that user, or else root's, and whether this user's commands find the cluster without --dir.
     """
     found = "root", login is not None and log_in(login)
+    with _only_warn():
+        accounts.link_program()
     if caller := accounts.caller():
-        with _only_warn():
-            accounts.link_program()
         with _only_warn():
             found = (caller.pw_name, accounts.log_in_as(caller, login)) if login else found
     return found

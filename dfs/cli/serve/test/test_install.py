@@ -96,6 +96,13 @@ class InstallTests(SynchronousTestCase):
         self.assertRaises(CommandFailed, accounts.link_program)
         self.assertEqual(link.read_text(), "another")
 
+    def test_link_without_sudo(self):
+        """Root gets the link too, because a container of Proxmox has no other user."""
+        linked = []
+        self.patch(accounts, "caller", lambda: None)
+        self.patch(accounts, "link_program", lambda: linked.append(True))
+        self.assertEqual((install._let_in(None), linked), (("root", False), [True]))
+
     def test_service_that_does_not_serve(self):
         """The wait ends with what the service has said, and leaves it running."""
         self.patch(systemd, "_output", lambda *_: "dfs: nothing is served")
