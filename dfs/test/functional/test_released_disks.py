@@ -27,6 +27,7 @@ ANNA = {"access_key_id": "anna", "secret_access_key": "anna-secret-0123456789"}
 CLEO = {"access_key_id": "cleo", "secret_access_key": "cleo-secret-0123456789"}
 PREVIOUS_RELEASE = "119efbed"
 EVENT_PORT = 9191  # of the target for bucket events that the disks of 119efbed name
+FAR_SITE_CLAIM = 9192  # nothing listens there; the claim stands for the addresses that the disks of 0.7.0 name
 
 
 class DisksCase(ServeCase):
@@ -302,6 +303,69 @@ class SixthReleaseSiteTests(FourthReleaseTests):
             s3.put_object(Bucket="inbox", Key=key, Body=b"")
             self.until(lambda: f"inbox/{key}" in names, "the event of a new object")
         self.assertNotIn("inbox/before", names)
+
+
+class SeventhReleaseTests(DisksCase):
+    commit = "0.7.0"
+
+    def test_sqlite(self):
+        """Its buckets inherit their history, and its mirrors go on with their stored targets and secrets."""
+        # The far site's address is part of what was stored, so runs of this test take turns with it.
+        turn = self.until(lambda: claim(FAR_SITE_CLAIM), "the end of another run of this test", 240.0)
+        self.at_end(turn.close)
+        self.network = "127.0.70"
+
+        disks = self.unpack("sqlite-plain")
+        far = self.disks("c/far/disk")
+        self.serve_as_found(2, ["--existing", *far])
+        self.opens(disks)
+        self.dfs("fsck", "--deep")
+
+        self.dfs("mirror", "change", "usb", "--to", os.path.join(self.folder, "c/usb"))
+        self.dfs("put", "-", "data/later", data=b"later\n")
+        for mirror, path, key in ("cloud", "later", []), ("usb", "data/later", ["--backup-key", "c/backup.key"]):
+            restore = ["mirror", "restore", f"{mirror}/{path}", f"dfs:scratch/{mirror}", *key, "--dir", self.dir]
+            self.until(lambda restore=restore: self.run_dfs(*restore).returncode == 0, f"a round of {mirror}")
+            self.assertEqual(self.dfs("cat", f"scratch/{mirror}/later"), "later\n")
+
+    def test_encrypted_folder(self):
+        """A new cluster gets the files, their past and the users from the folder, with the backup key alone."""
+        unpack(self, self.commit, "sqlite-plain")
+        self.serve_new()
+        folder, key = os.path.join(self.folder, "c/usb"), ["--backup-key", "c/backup.key"]
+
+        self.dfs("mirror", "restore", folder, "--all", *key)
+        self.assertEqual(self.dfs("cat", "data/kept", "data/a", "data/a/b"), "two\none\ntwo\n")
+        self.assertEqual(self.dfs("cat", "data/" + "long" * 70), "one\n")  # the folder has it under an alias
+        page = self.s3(self.gateway_url, ANNA).get_object(Bucket="data", Key="page.html")
+        self.assertEqual((page["Body"].read(), page["ContentType"]), (b"one\n", "text/html"))
+        self.assertNotIn("scratch", self.dfs("ls"))
+
+        self.dfs("mirror", "restore", f"{folder}/data/kept", "dfs:past", "--at", "2027-01-04T23:20:46Z", *key)
+        self.assertEqual(self.dfs("cat", "past/kept"), "one\n")
+
+    def check_files(self, content, middle):
+        found = self.dfs("cat", "scratch/large", "scratch/copied", "scratch/parts")
+        self.assertTrue(found == 2 * content + content[:middle])
+        self.assertEqual(self.dfs("cat", "--at", "first", "data/kept"), "one\n")
+
+        inheriting, own = (self.dfs("history", "show", bucket) for bucket in ("data", "scratch"))
+        self.assertRegex(inheriting, r"3650 d \(inherited from /\)\n.*the last 7 are kept \(inherited from /\)")
+        self.assertNotIn("inherited", own)
+
+        cloud, usb = map(json.loads, self.dfs("mirror", "list", "--json").splitlines())
+        self.assertEqual(cloud["target"], "s3://copy/data/ at 127.0.70.2:9000")
+        self.assertEqual((usb["is_encrypted"], usb["left_out"], usb["alarm_seconds"]), (True, ["scratch/"], 7 * 86400))
+
+        disks = self.document("status", TZ="UTC")["health"]["disks"]
+        self.assertEqual({disk["counted_since"][:16] for disk in disks}, {"2027-01-04T23:20"})
+
+    def check_s3(self, url):
+        s3 = self.s3(url)
+        self.assertEqual(s3.head_object(Bucket="scratch", Key="found/page.html")["ContentType"], "text/html")
+        (upload,) = s3.list_multipart_uploads(Bucket="scratch")["Uploads"]
+        (part,) = s3.list_parts(Bucket="scratch", Key="open", UploadId=upload["UploadId"])["Parts"]
+        self.assertEqual(part["Size"], 200_001)
 
 
 def contents(disks):
