@@ -1,12 +1,18 @@
 """Tests a target before it is stored: that it answers, takes the keys, allows all that a mirror does, and is not the
 mirrored cluster itself.  It also finds out whether the target keeps history, and whose copy lies there.
+
+Each test of a bucket writes an object with a name of its own.  A shared name would fail even tests that do not overlap:
+B2 may put a write before the delete that another process has made of that key within the last second.
 """
 
 from __future__ import annotations
 
+import re
+
 from attrs import evolve
 
-from dfs.client.errors import BadRequest, DFSError, FileNotFound, Unavailable
+from dfs.client.errors import BadRequest, DFSError, Unavailable
+from dfs.client.sync.bucket import Bucket
 from dfs.client.sync.mirror import removable
 from dfs.client.sync.mirror.catalog import owner_of
 from dfs.client.sync.mirror.locations import BucketLocation, directory_of, open_location
@@ -15,8 +21,8 @@ from dfs.client.sync.mirror.run import cut_text
 from dfs.protocol.messages import MirrorTarget, Refusal, TargetVerdict
 from dfs.runtime.errors import CommandFailed, UsageError
 
-PROBE = ".dfs-mirror.test"
-PROBE_TRIES = 3  # another test of the same target may replace or delete that object
+PROBE_PREFIX = ".dfs-mirror.test-"  # 32 hexadecimal digits follow
+ABANDONED_AFTER = 300  # seconds after which no test reads its object any more
 PATIENCE = 8.0  # seconds; somebody waits for the answer
 
 
@@ -67,23 +73,22 @@ async def _probe_bucket(setup: Setup, target: MirrorTarget) -> TargetVerdict:
                 raise BadRequest(f"{location.title} lies in this cluster itself", "name another cluster or service")
         state = await location.load()
 
-        for _ in range(PROBE_TRIES):
-            if await _gives_back(location, setup.runtime.entropy(16).hex().encode()):
-                break
-        else:
+        await _delete_abandoned(bucket)  # first, so that keys which may not delete add no more
+        token = setup.runtime.entropy(16).hex()
+        path = PROBE_PREFIX + token
+        await bucket.send("put_object", path, token.encode(), Headers={})
+        read, _ = await bucket.read(path)
+        await bucket.change("delete_object", path)
+        if read != token.encode():
             raise BadRequest(f"{location.title} gave back other bytes than it was given", "choose another service")
 
         verdict = TargetVerdict(keeps_past=await bucket.has_versions())
         return evolve(verdict, owner=owner_of(state), owner_folder=state.folder) if state else verdict
 
 
-async def _gives_back(location: BucketLocation, written: bytes) -> bool:
-    """Write an object, read it and delete it.  Returns whether it had these bytes."""
-    bucket = location.bucket
-    await bucket.send("put_object", PROBE, written, Headers={})
-    try:
-        read, _ = await bucket.read(PROBE)
-    except FileNotFound:
-        return False
-    await bucket.change("delete_object", PROBE)
-    return read == written
+async def _delete_abandoned(bucket: Bucket) -> None:
+    """Delete the objects of earlier tests that were cut short."""
+    async for token, entry in evolve(bucket, prefix=bucket.prefix + PROBE_PREFIX).listed():
+        age = bucket.service.now_ms / 1000 - entry.modified_ns / 1e9
+        if re.fullmatch("[0-9a-f]{32}", token) and age > ABANDONED_AFTER:
+            await bucket.change("delete_object", PROBE_PREFIX + token)
