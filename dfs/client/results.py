@@ -141,7 +141,7 @@ class MirrorStatus:
     :ivar is_encrypted: the files are encrypted for the stored target.
     :ivar left_out: the buckets that a mirror of all buckets does not copy.
     :ivar disk: the state of the disk of a folder target, or None.
-    :ivar tested_ms: when the weekly test last read a sample of the copy, or None.
+    :ivar tested_ms: when the weekly test or a check last recorded what it found in the copy, or None.
     :ivar test_problem: what a test has found, or "".  It stays until :meth:`Mirrors.check` leaves no file wrong.
     """
 

@@ -920,7 +920,7 @@ def repair_copy(mirrors: Iterable[MirrorStatus]) -> Iterator[Advice]:
             text = "At the second site, read the whole copy, and mend it."
             flags += ("--from", "FILE")
         command = ("dfs", "mirror", "check", mirror.name, *filter(None, [address]), "--repair", *flags)
-        yield Advice(text, "The test reads only a sample, so more files may be damaged.", (command,))
+        yield Advice(text, "The weekly test reads only a sample, so more files may be damaged.", (command,))
 
 
 def restore_lost(mirrors: Iterable[MirrorStatus]) -> tuple[Advice, ...]:

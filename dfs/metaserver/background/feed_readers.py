@@ -80,7 +80,7 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
         todo = "plug its disk in and mount it" if disk is RemovableState.ABSENT else todo
         return f"the mirror {name} {what}; {todo}; {HOLDS_SPACE}"
     if (test := found.details.test) and test.wrong:
-        return f"the weekly test of the mirror {name} has found missing or damaged files at its target"
+        return f"a test of the mirror {name} has found missing or damaged files at its target"
     if mirror.report.refused:
         return f"the mirror {name} cannot copy or delete some files; `dfs mirror check` names them"
     return ""

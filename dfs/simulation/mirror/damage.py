@@ -37,7 +37,7 @@ async def damage_a_copy(sites: Sites, name: str, content: bytes, dice: Dice) -> 
 
     async def is_told() -> bool:
         problems = (await sites.files.monitor.health(counts=False)).problems
-        return any(each.kind is ProblemKind.MIRROR and "weekly test" in each.summary for each in problems)
+        return any(each.kind is ProblemKind.MIRROR and "or damaged" in each.summary for each in problems)
 
     await sites.until(is_told, MIRROR_TIMEOUT, f"the weekly test finds a copy that is {kind}")
     result = await check(evolve(setup_of(sites), transfer=evolve(TRANSFER, checksum=True)), NAME, SCHEME + COPY, True)

@@ -1,4 +1,8 @@
-"""The check of a mirror: read both sides and compare them, while the mirror and the folder's users go on."""
+"""The check of a mirror: read both sides and compare them, while the mirror and the folder's users go on.
+
+A check that reads all files also gives the cluster its outcome, as the weekly test does.  So status tells of damage
+until a later check finds none.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +10,10 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from functools import partial
 
-from attrs import fields
+from attrs import define, fields
 
 from dfs.client.base import BaseClient
-from dfs.client.errors import DFSError, FileNotFound, HistoryGone, PermissionDenied
+from dfs.client.errors import DFSError, FileNotFound, HistoryGone
 from dfs.client.many import Ended
 from dfs.client.results import CheckResult, Mismatch
 from dfs.client.sync.compare import BATCH_NAMES, Change, Step, stored_listing
@@ -18,9 +22,10 @@ from dfs.client.sync.mirror.changed import ChangedNames
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.keys import with_key_of
 from dfs.client.sync.mirror.locations import Location, comparison, open_location
+from dfs.client.sync.mirror.lost import lost_file
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.run import check_apart, check_owner
-from dfs.client.sync.mirror.state import State
+from dfs.client.sync.mirror.state import STATE, State
 from dfs.client.sync.mirror.views import SourceView
 from dfs.client.sync.observer import SyncObserver
 from dfs.protocol.messages import BackupTest, Mirror, MirrorStep
@@ -28,11 +33,29 @@ from dfs.protocol.messages.mirrors import RESTORED, split_target, waiting
 from dfs.runtime.errors import CommandFailed
 
 
+@define
+class Damage:
+    """Counts the files that the target should have, and has lost or changed.  ``example`` is the first."""
+
+    files: int = 0
+    example: str = ""
+
+    def add(self, name: str) -> None:
+        self.files += 1
+        self.example = self.example or name
+
+
 class Check:
     """Compares the present folder with the target.  A name that has changed since the last round is only *pending*."""
 
-    def __init__(self, client: BaseClient, mirror: Mirror, observer: SyncObserver) -> None:
+    def __init__(
+        self, client: BaseClient, mirror: Mirror, state: State, observer: SyncObserver, damage: Damage | None
+    ) -> None:
+        self._client = client
         self._folder = mirror.folder
+        self._owed = state.owed
+        is_copy_complete = state.position >= mirror.position > mirror.doubted  # else a round is yet to compare it all
+        self._damage = damage if is_copy_complete else None
         self._observer = observer
         self._changed = ChangedNames(client, mirror)
         self.counts: Counter[str] = Counter()
@@ -51,6 +74,7 @@ class Check:
                 await self._read_feed()
                 for change in batch:
                     if self._classify(change) in ("missing", "different"):
+                        await self._count_damage(change)
                         yield change
                 batch = []
             if step is None:
@@ -70,6 +94,14 @@ class Check:
         if kind != "pending":
             self._observer.differs(Mismatch(change.kind, name, change.entry.size))
         return kind
+
+    async def _count_damage(self, change: Change) -> None:
+        """Count a wrong file as damage, unless the mirror has reported it as refused or the source cannot read it."""
+        name = self._folder + change.path
+        if self._damage is None or change.path in self._owed:
+            return
+        if change.kind == "missing" or not await lost_file(self._client, name):
+            self._damage.add(name)
 
     def repaired(self, end: Ended) -> None:
         self.counts["repaired"] += end.error is None
@@ -96,31 +128,51 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
             check_owner(state, cluster, mirror, location)
             if repair:
                 await check_descent(client, name, state)
+            is_own_target = split_target(title)[0] == split_target(mirror.report.target)[0]
+            damage = Damage() if setup.transfer.checksum and is_own_target else None
             if mirror.is_whole:
-                counts = await _check_buckets(setup, client, cluster, name, location, repair)
+                counts = await _check_buckets(setup, client, cluster, name, location, repair, damage)
             else:
-                counts = await _check_folder(setup, client, mirror, location, state, repair)
+                counts = await _check_folder(setup, client, mirror, location, state, repair, damage)
         result = CheckResult(**{each.name: counts[each.name] for each in fields(CheckResult)})
-        if setup.transfer.checksum and split_target(title)[0] == split_target(mirror.report.target)[0]:
-            await _end_finding(client, mirror, result, setup.observer)
+        if damage is not None:
+            await _note_outcome(client, mirror, result, damage, setup.observer)
     return result
 
 
-async def _end_finding(client: BaseClient, mirror: Mirror, result: CheckResult, observer: SyncObserver) -> None:
-    """End the alarm of the weekly test, if reading all files has left none that is missing or different."""
-    test = (await client.mirrors.find(mirror.name)).details.test
-    if test and test.wrong and result.missing + result.different <= result.repaired:
-        try:
-            await client.mirrors.note(mirror, test=BackupTest(result.same + result.repaired, is_of_all=True))
-        except PermissionDenied as error:
-            observer.warn(f"the alarm of the weekly test stays: {error.message}", error.hint)
+async def _note_outcome(
+    client: BaseClient, mirror: Mirror, result: CheckResult, damage: Damage, observer: SyncObserver
+) -> None:
+    """After all files were read: raise the alarm of a damaged copy, or end it if no file is left wrong."""
+    details = (await client.mirrors.find(mirror.name)).details
+    if details.target is None and details.test is None:  # the cluster's level may be too low to store an outcome
+        return
+
+    wrong = result.missing + result.different
+    if damage.files and not result.repaired:  # after a repair, the example may be sound
+        test = BackupTest(result.same + wrong, damage.files, damage.example, is_of_all=True)
+    elif details.test and details.test.wrong and wrong <= result.repaired:
+        test = BackupTest(result.same + result.repaired, is_of_all=True)
+    else:
+        return
+
+    try:
+        await client.mirrors.note(mirror, test=test)
+    except DFSError as error:
+        observer.warn(f"`dfs status` will not show the result of this check: {error.message}", error.hint)
 
 
 async def _check_folder(
-    setup: Setup, client: BaseClient, mirror: Mirror, location: Location, state: State, repair: bool
+    setup: Setup,
+    client: BaseClient,
+    mirror: Mirror,
+    location: Location,
+    state: State,
+    repair: bool,
+    damage: Damage | None,
 ) -> Counter[str]:
     route = (await location.fenced(state) if repair else location).route_from(client, mirror.folder, repair)
-    found = Check(client, mirror, setup.observer)
+    found = Check(client, mirror, state, setup.observer, damage)
     source = partial(stored_listing, client, mirror.folder)
     wrong = found.wrong(comparison(route, source, location.listing, True).changes())
     if not repair:
@@ -136,7 +188,7 @@ async def _check_folder(
 
 
 async def _check_buckets(
-    setup: Setup, client: BaseClient, cluster: str, name: str, top: Location, repair: bool
+    setup: Setup, client: BaseClient, cluster: str, name: str, top: Location, repair: bool, damage: Damage | None
 ) -> Counter[str]:
     """Check each bucket of a whole mirror.  One that cannot be checked counts as missing, and the others go on."""
     counts: Counter[str] = Counter()
@@ -146,7 +198,8 @@ async def _check_buckets(
             continue
         source = SourceView.of_bucket(client, usage.folder)
         location = top.below(path_of(usage.folder))
-        mirror = (await source.mirrors.find(name)).mirror
+        found = await source.mirrors.find(name)
+        mirror = found.mirror
         if not mirror.position:
             counts["pending"] += usage.files
             continue
@@ -154,11 +207,13 @@ async def _check_buckets(
             if (state := await location.load()) is None:
                 if repair:
                     await source.mirrors.move(mirror, 0, MirrorStep.DOUBT)
+                elif damage is not None and found.lag_ms is None and not mirror.round:  # else a round is due
+                    damage.add(usage.folder + STATE)
                 raise CommandFailed(f"{location.title} has no copy", "after --repair, the next round makes it again")
             check_owner(state, cluster, mirror, location)
             if repair:
                 await check_descent(source, name, state)
-            counts += await _check_folder(setup, source, mirror, location, state, repair)
+            counts += await _check_folder(setup, source, mirror, location, state, repair, damage)
         except CommandFailed as error:
             setup.observer.failed(title_of(usage.folder), DFSError(error.message, error.hint))
             counts["missing"] += max(1, usage.files)

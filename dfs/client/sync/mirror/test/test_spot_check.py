@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.commands.status import mirror_line
 from dfs.client.errors import Unavailable
 from dfs.client.health import ProblemKind
+from dfs.client.mirrors import Target
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror import sample, spot_check
 from dfs.client.sync.mirror.sample import MAX_BYTES, MAX_FILES, MAX_OF_FILE, Sample
@@ -103,9 +104,10 @@ class FolderTests(MirrorCase):
         self.round()
         self.mirror(f"{CHECK} --quick")
         self.assertGreater(self.status().tested_ms, before)
+        self.assertIn("a/gone", self.status().test_problem)
         self.damage("b/kept", b"kelp")
         self.mirror(CHECK, 1)
-        self.assertIn("a/gone", self.status().test_problem)
+        self.assertIn("a/kept", self.status().test_problem)
         self.mirror(f"{CHECK} --repair")
         self.assertEqual((self.status().test_problem, alarms(self)), ("", []))
 
@@ -127,6 +129,14 @@ class FolderTests(MirrorCase):
         self.round()
         test = self.do(self.fs.mirrors.find("m")).details.test
         self.assertEqual((test.files, test.wrong), (1, 0))
+
+    def test_check_without_damage(self):
+        """A check holds neither a file that the source has lost against the copy, nor one that has changed."""
+        self.round()
+        lose_files(self, "a/kept")
+        self.put("old", content=b"new")
+        self.mirror(CHECK, 1)
+        self.assertEqual(self.status().test_problem, "")
 
     def test_long_file(self):
         """Only the beginning of a long file is read."""
@@ -153,6 +163,15 @@ class AllBucketsTests(WholeCase):
         self.world.run(WEEK)
         self.round()
         self.assertIn("b/" + STATE, self.status().test_problem)
+
+    @slow
+    def test_check_of_a_copy_without_state(self):
+        """A check too finds that no restore would find a bucket."""
+        shorten_the_week(self)
+        self.round()
+        self.do(self.far.delete("backup/a/" + STATE))
+        self.mirror("check all dfs:backup --from source", 1)
+        self.assertIn("a/" + STATE, self.status().test_problem)
 
     @slow
     def test_after_the_round(self):
@@ -223,3 +242,20 @@ class ServiceTests(ServiceCase):
         (problem,) = alarms(self)
         self.assertEqual(self.mirror(problem.advice[0].lines()[0].removeprefix("dfs mirror "))["repaired"], 1)
         self.assertEqual(alarms(self), [])
+
+    @slow
+    def test_found_by_a_check(self):
+        """Damage that a check finds at a stored target is a problem before any weekly test, until a check passes."""
+        self.serve(AMAZON)
+        self.do(self.fs.mirrors.set_target("m", Target(TARGET, self.service.url, "key", "secret")))
+        self.mirror("run m --once")
+        (stored,) = (each for key, each in self.service.objects().items() if key.endswith("/old"))
+        stored.body = b"ole"
+        self.mirror("check m", 1)
+        self.assertIn("1 missing or damaged file at the target, among them a/old", self.status().test_problem)
+        self.world.run(10)
+        self.assertIn("dfs mirror check m --repair", alarms(self)[0].sentence)
+
+        stored.body = b"old"
+        self.mirror("check m")
+        self.assertEqual((self.status().test_problem, alarms(self)), ("", []))
