@@ -260,6 +260,8 @@ class DirectoryService(Service):
             return InUse(f"another process is writing to {self.url}", "try again when its round has ended")
         if error.errno == errno.EFBIG:
             return Refused(f"it is too large for the file system of {self.url}", "format the disk as ext4 or exFAT")
+        if error.errno == errno.EMLINK:
+            return Refused(error.reason, "spread the files over more folders, or back them up to an S3 service")
         if error.errno in BAD_NAME:
             return Refused(f"the disk does not take it: {error.reason}")
 

@@ -33,6 +33,7 @@ from dfs.disk.interfaces import IDiskFile, ISharedSync
 
 DAY_US = 86_400 * 10**6
 MAX_PATH = 3000  # bytes of a directory's path.  The kernel takes 4096 for all of a path
+MAX_DIRECTORY_NAMES = 2_000_000  # a directory is in memory whole, with about 700 bytes for each name
 BAD_NAME = (errno.EINVAL, errno.ENAMETOOLONG, errno.EILSEQ)
 
 
@@ -151,6 +152,8 @@ class Store:
                 directory = self.tree.child(directory, part) or self._make_directory(directory, part)
 
             former = directory.latest(name)
+            if former is None:
+                _check_name_count(directory)
             has_file = size > 0 or (size == 0 and bool(name))
             file_name = (former and former.file) or self._free_name(directory, name, False) if has_file else ""
             version = Version(self.new_time(former), file_name, size, etag)
@@ -176,6 +179,7 @@ class Store:
     def _make_directory(self, parent: Directory, name: str) -> Directory:
         if parent.path.count("/") >= MAX_DEPTH or len(parent.path.encode()) > MAX_PATH:
             raise DiskError(parent.path, "its path is too deep for a disk", errno.ENAMETOOLONG)
+        _check_name_count(parent)
         disk_name = self._free_name(parent, name, True)
         path = self.tree.path(parent, disk_name)
         self._disk.make_folders(path)
@@ -352,6 +356,13 @@ class Store:
             file.sync()
         self._disk.rename(next_path, path)
         self._disk.sync_folder(self.held.path + directory.path)
+
+
+def _check_name_count(directory: Directory) -> None:
+    """Refuse a further name in a directory that has too many.  Deleted ones count until their past expires."""
+    if len(directory.versions) + len(directory.children) >= MAX_DIRECTORY_NAMES:
+        reason = f"a backup on a disk holds at most {MAX_DIRECTORY_NAMES:,} names in one folder"
+        raise DiskError(directory.path, reason, errno.EMLINK)
 
 
 def _close_all(batch: Batch) -> None:

@@ -18,7 +18,7 @@ from dfs.cli.parse import parse
 from dfs.client.errors import BadRequest, HistoryGone, Unavailable
 from dfs.client.mirrors import Target
 from dfs.client.sync import calls, sender
-from dfs.client.sync.directory import names
+from dfs.client.sync.directory import names, store
 from dfs.client.sync.directory.service import HANG
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.test.test_lost import lose_files
@@ -61,6 +61,19 @@ class UsbCase(MirrorCase):
 
 
 class CommandTests(UsbCase):
+    def test_too_many_names(self):
+        """A folder at the limit is refused new files and subfolders.  Its other changes are copied."""
+        self.put("sub/first")
+        self.round()
+        self.patch(store, "MAX_DIRECTORY_NAMES", 4)
+        self.put("new", "other/new", "sub/second")
+        self.put("old", content=b"new")
+        self.delete("kept")
+        self.round(1)
+        self.assertEqual(self.status().refused, 2)
+        self.assertEqual((self.on_disk("old"), self.on_disk("sub/second")), (b"new", b"sub/second"))
+        self.assertFalse(self.disk.exists("/mnt/usb/backup/kept"))
+
     @slow
     def test_all_commands(self):
         """A folder is written, checked, repaired, pruned and restored: whole, in part, and as of a time."""
