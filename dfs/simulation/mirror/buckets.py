@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from datetime import UTC, datetime
 from itertools import count
 from typing import Any
@@ -12,7 +12,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
-from dfs.client.errors import BadRequest, PermissionDenied
+from dfs.client.errors import PermissionDenied
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror.catalog import path_of
 from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
@@ -25,7 +25,7 @@ from dfs.protocol.security.logins import Login
 from dfs.runtime.timeout import wait_at_most
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.mirror.damage import FRAGILE, damage_a_copy, is_tested_soon
-from dfs.simulation.mirror.events import MIRROR_TIMEOUT
+from dfs.simulation.mirror.events import catch_up
 from dfs.simulation.mirror.folder import paths_of
 from dfs.simulation.mirror.losses import check_restore_of_lost, lose
 from dfs.simulation.mirror.sites import COPY, NAME, TRANSFER, Sites, client_of
@@ -73,7 +73,7 @@ class BucketHunt:
         sites.heal()
         if MAX_RUNS in self._thresholds.values:
             await self._start_daily(Dice(self._world.random("daily starts")))
-        await self._catch_up()
+        await catch_up(self.sites)
         if (again := Dice(self._world.random("added again"))).chance(0.6):
             await self._add_again(again, key)
         await sites.check_no_alarm()
@@ -115,7 +115,7 @@ class BucketHunt:
         if not (names := self._names_in(bucket := dice.pick(BUCKETS))):
             return
         if is_copied := dice.chance(0.6):
-            await self._catch_up()
+            await catch_up(self.sites)
         for name in names:
             await self._files.delete(name)
             del self._contents[name]
@@ -161,7 +161,7 @@ class BucketHunt:
         name = f"new{next(self._numbers)}"
         self._contents[bucket + name] = b"left out"
         await self._files.upload(b"left out", bucket + name, replication=1)
-        await self._catch_up()
+        await catch_up(self.sites)
         copied = await paths_of(self.sites.copies, COPY + path_of(bucket))
         self.sites.check(name not in copied, f"{bucket} is left out, and was copied")
         await self._files.mirrors.leave_out(NAME, include=[bucket])
@@ -174,12 +174,12 @@ class BucketHunt:
         self.events["daily starts"] += 1
         busy, *quiet = dice.shuffled(BUCKETS)
         write_chance = dice.pick([0.0, 0.5, 1.0])
-        await self._catch_up()
+        await catch_up(self.sites)
         for _ in range(int(self._thresholds.values[MAX_RUNS]) + 1):
             await self.sites.blackout(1.0)
             if dice.chance(write_chance):
                 await self._write_to(busy, dice)
-            await self._catch_up()
+            await catch_up(self.sites)
             await self.sites.sleep(POLL_INTERVAL)
         for bucket in quiet:
             await self._write_to(bucket, dice)
@@ -198,7 +198,7 @@ class BucketHunt:
             del self._contents[name]
         await self._files.mirrors.add_all(NAME, key=key.line(), user=NAME, alarm_after=sites.mirror.alarm_after)
         sites.mirror.start()
-        await self._catch_up()
+        await catch_up(self.sites)
 
         async def agree(question: str) -> None:
             self._world.note(question)
@@ -208,16 +208,16 @@ class BucketHunt:
         done = await prune(setup, NAME, SCHEME + COPY, agree, force=True)
         sites.operations["pruned"] += done.deleted
         sites.check(not done.left, f"prune has left {done.left} files")
-        await self._catch_up()
+        await catch_up(self.sites)
 
     async def _damage_a_copy(self, dice: Dice) -> None:
         if is_tested_soon(len(self._contents)):
             bucket = dice.pick((*BUCKETS, ""))
             content = self._contents[bucket + FRAGILE] = dice.content(300)
             await self._files.upload(content, bucket + FRAGILE, replication=1)
-            await self._catch_up()
+            await catch_up(self.sites)
             await damage_a_copy(self.sites, COPY + path_of(bucket) + FRAGILE, content, dice)
-            await self._catch_up()
+            await catch_up(self.sites)
 
     async def _lose_a_file(self, dice: Dice) -> None:
         """Lose the bytes of a mirrored file, and bring them back into the working cluster."""
@@ -225,24 +225,12 @@ class BucketHunt:
             name = dice.pick((*BUCKETS, "")) + "precious"
             self._contents[name] = dice.content(300)
             await self._files.upload(self._contents[name], name, replication=1)
-            await self._catch_up()
+            await catch_up(self.sites)
             await lose(self.sites.source, self._files, name)
             await check_restore_of_lost(self.sites, name, self._contents[name])
-            await self._catch_up()
+            await catch_up(self.sites)
 
     # ---- checks
-
-    async def _catch_up(self) -> None:
-        """Wait until the mirror is current, and confirm whatever it holds back."""
-
-        async def is_current() -> bool:
-            found = await self._files.mirrors.find(NAME)
-            if found.mirror.report.held_deletes:
-                with suppress(BadRequest):  # it holds none by now
-                    await self._files.mirrors.confirm(NAME)
-            return found.lag_ms is None and not found.mirror.round
-
-        await self.sites.until(is_current, MIRROR_TIMEOUT, "the mirror catches up")
 
     async def _check_restore(self, dice: Dice, key: BackupKey) -> None:
         """Restore a new cluster from the mirror, and check it.  The first try is cut short."""

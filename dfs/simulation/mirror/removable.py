@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from typing import Any
 
 from attrs import evolve
 
 from dfs.client.admin.mirror_targets import FOLDER_ALARM_AFTER
 from dfs.client.api import Client
-from dfs.client.errors import BadRequest
 from dfs.client.results import MirrorStatus
 from dfs.client.sync.mirror.check import check
 from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
@@ -21,7 +20,7 @@ from dfs.client.sync.options import TransferOptions
 from dfs.client.times import show_time
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey
-from dfs.simulation.mirror.events import MIRROR_TIMEOUT
+from dfs.simulation.mirror.events import MIRROR_TIMEOUT, catch_up
 from dfs.simulation.mirror.folder import paths_of
 from dfs.simulation.mirror.sites import DAY, NAME, TRANSFER, Sites
 from dfs.simulation.mirror.usb import MOUNT_POINT, UsbSocket
@@ -62,7 +61,7 @@ class RemovableHunt:
         self._socket.plug_in(self._disk)
         key = await self._add_mirror(encrypts=dice.chance(0.5))
         sites.mirror.start()
-        await self._catch_up()
+        await catch_up(self.sites, without_problem=True)
 
         earlier = None
         for step in range(STEPS):
@@ -70,12 +69,12 @@ class RemovableHunt:
                 await self._step(step, Dice(self._world.random(f"step {step}")))
             if step == STEPS // 2 and dice.chance(0.5):
                 sites.heal()
-                await self._catch_up()
+                await catch_up(self.sites, without_problem=True)
                 await sites.sleep(2.0)
                 earlier = show_time(int(sites.mirror.host.wall_time() * 1000)), dict(self._contents)
                 await sites.sleep(2.0)
         sites.heal()
-        await self._catch_up()
+        await catch_up(self.sites, without_problem=True)
         await sites.check_no_alarm()
         sites.mirror.host.kill()
         self._socket.plug_in(self._disk)
@@ -121,7 +120,7 @@ class RemovableHunt:
         await self.sites.sleep(dice.pick((0.1, POLL_INTERVAL)))
 
     async def pull_in_a_round(self, dice: Dice) -> None:
-        await self._catch_up()
+        await catch_up(self.sites, without_problem=True)
         await self._change(dice)
         self._socket.pull_at(1 + dice.below(400))
         await self.sites.sleep(1.5 * POLL_INTERVAL)
@@ -129,7 +128,7 @@ class RemovableHunt:
 
     async def unplug(self, dice: Dice) -> None:
         """Unplug the disk once the status allows it.  It may stay away for weeks."""
-        await self._catch_up()
+        await catch_up(self.sites, without_problem=True)
         await self._until(lambda found: found.disk == "safe to unplug" and not self._socket.holders, "it is let go")
         self._socket.pull()
         await self._change(dice)
@@ -147,7 +146,7 @@ class RemovableHunt:
         self.sites.check(not other.list_folder(MOUNT_POINT), "the mirror has written to a foreign disk")
 
     async def fill(self, dice: Dice) -> None:
-        await self._catch_up()
+        await catch_up(self.sites, without_problem=True)
         self._disk.fill(dice.pick((0, 500, 5000)))
         self._contents["a/large"] = dice.content(6000)
         await self._files.upload(self._contents["a/large"], "a/large", replace=True, replication=1)
@@ -162,18 +161,6 @@ class RemovableHunt:
             return is_so((await self._files.mirrors.list())[0])
 
         await self.sites.until(ask, MIRROR_TIMEOUT, what)
-
-    async def _catch_up(self) -> None:
-        """Wait until the mirror is current, and confirm whatever it holds back."""
-
-        async def is_current() -> bool:
-            found = await self._files.mirrors.find(NAME)
-            if found.mirror.report.held_deletes:
-                with suppress(BadRequest):  # it holds none by now
-                    await self._files.mirrors.confirm(NAME)
-            return found.lag_ms is None and not found.mirror.round and not found.mirror.report.problem
-
-        await self.sites.until(is_current, MIRROR_TIMEOUT, "the mirror catches up")
 
     def _setup(self, client: Client, transfer: TransferOptions) -> Setup:
         runtime = self.sites.laptop.runtime
