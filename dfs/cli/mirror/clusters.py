@@ -103,6 +103,21 @@ def key_flags(parser: Parser) -> None:
     add("--region", help="with --access-key: the region of the service, if it needs one")
 
 
+def reading_flags(parser: Parser) -> None:
+    """Declare the flags by which a command that only looks at a copy reaches it."""
+    add = parser.add_argument
+    add("--from", dest="source_login", metavar="FILE", help="a file with a login for the cluster that has the copy")
+    parser.set_defaults(replication=None, checksum=False, target_login=None, parallel=None)
+    key_flags(parser)
+    service_flags(parser)
+
+
+def check_reading_flags(options: argparse.Namespace) -> None:
+    """Check the flags of :func:`reading_flags`, and read the secret that they ask for.  Raises UsageError."""
+    read_service_keys(options)
+    check_sides(options, "--from FILE", may_be_one=True)
+
+
 def read_secret(options: argparse.Namespace) -> str:
     """Read the secret of --access-key, or return "" without that flag.  Raises UsageError."""
     if options.access_key is None:

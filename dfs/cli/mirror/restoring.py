@@ -17,18 +17,20 @@ from dfs.cli.files.past import TIMES
 from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import (
     AGAIN,
+    check_reading_flags,
     check_sides,
     key_flags,
     parse_folder,
     parse_place,
     read_service_keys,
+    reading_flags,
     setup_of,
     transfer_flags,
 )
 from dfs.cli.mirror.key_file import read_key
 from dfs.cli.mirror.records import check_scope
 from dfs.cli.output import Bar, count, print_json, printable, show_time
-from dfs.cli.sync import Printer, service_flags
+from dfs.cli.sync import Printer
 from dfs.client.api import Client
 from dfs.client.sync.mirror import recover
 from dfs.client.sync.mirror.options import (
@@ -221,17 +223,9 @@ def _times_flags(parser: Parser) -> None:
     add("target", metavar="copy", type=_address, help="the name or the target of a mirror; /BUCKET may follow")
     add("--every", action="store_true", help="list every round, not one an hour for a day and then one a day")
     add("--backup-key", metavar="FILE", help="opens an encrypted backup")
-    add("--from", dest="source_login", metavar="FILE", help="a file with a login for the cluster that has the copy")
-    parser.set_defaults(replication=None, checksum=False, target_login=None, parallel=None)
-    key_flags(parser)
-    service_flags(parser)
-
-
-def _check_times(options: argparse.Namespace) -> None:
-    read_service_keys(options)
-    check_sides(options, "--from FILE", may_be_one=True)
+    reading_flags(parser)
 
 
 PROMOTE = Command(promote, _promote_flags)
 RESTORE = Command(restore, _restore_flags, _check_restore, progress="restore", if_interrupted=AGAIN)
-TIMES_KEPT = Command(times, _times_flags, _check_times, needs_cluster=False)
+TIMES_KEPT = Command(times, _times_flags, check_reading_flags, needs_cluster=False)

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from attrs import asdict
 
 from dfs.cli.command import Command, Parser
-from dfs.cli.mirror.clusters import check_sides, key_flags, parse_place, read_service_keys, setup_of
+from dfs.cli.mirror.clusters import check_reading_flags, parse_place, reading_flags, setup_of
 from dfs.cli.mirror.key_file import read_key
 from dfs.cli.output import Bar, count, print_json, printable, show_time
-from dfs.cli.sync import Printer, service_flags
+from dfs.cli.sync import Printer
 from dfs.client.results import TrialResult
 from dfs.client.sync.mirror.options import names_mirror
 from dfs.client.sync.mirror.trial import try_restore
@@ -74,15 +74,7 @@ def _flags(parser: Parser) -> None:
     add = parser.add_argument
     add("target", metavar="mirror", type=_mirror_or_target, help="the name of a mirror, or the address of its target")
     add("--backup-key", metavar="FILE", help="the copy of the key that you keep in another place")
-    add("--from", dest="source_login", metavar="FILE", help="a file with a login for the cluster that has the copy")
-    parser.set_defaults(replication=None, checksum=False, target_login=None, parallel=None)
-    service_flags(parser)
-    key_flags(parser)
+    reading_flags(parser)
 
 
-def _check(options: argparse.Namespace) -> None:
-    read_service_keys(options)
-    check_sides(options, "--from FILE", may_be_one=True)
-
-
-TEST = Command(test, _flags, _check, progress="test", needs_cluster=False)
+TEST = Command(test, _flags, check_reading_flags, progress="test", needs_cluster=False)
