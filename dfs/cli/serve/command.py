@@ -26,7 +26,7 @@ from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
-from dfs.cli.serve.memory_limit import gateway_memory, index_memory
+from dfs.cli.serve.memory_limit import disk_key_warning, gateway_memory, index_memory
 from dfs.cli.serve.unit import DISK, Change, Unit
 from dfs.cli.sigterm import expect_sigterm
 from dfs.cli.sudo import become_service_user
@@ -443,6 +443,8 @@ def _prepare(options: argparse.Namespace) -> None:
         options.index_memory = index_memory(*shape, GATEWAY_MEMORY.parse(os.environ[GATEWAY_MEMORY.name]))
         if options.read_only:
             read_only.prepare(options)
+        elif options.disk_keys and not options.witness and (warning := disk_key_warning(*shape)):
+            _log(settings[LOG_FORMAT] == "json", warning)
 
         options.key_file = KeyFile()
         options.ready_file = InheritedFile()

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import launcher
-from dfs.cli.serve.memory_limit import MIB, gateway_memory, index_memory
+from dfs.cli.serve.memory_limit import MIB, disk_key_warning, gateway_memory, index_memory
 from dfs.runtime.units import parse_size
 from dfs.serve.index_memory import WARN_FROM, needed
 
@@ -27,6 +27,11 @@ class MemoryTests(SynchronousTestCase):
         """The limit that the refusal names is enough."""
         hint = self.assertRaises(CommandFailed, gateway_memory, 128 * MIB, 2, 4).hint
         self.assertEqual(gateway_memory(parse_size("".join(hint.split()[-4:-2])), 2, 4), 48 * MIB)
+
+    def test_disk_key(self):
+        """With a disk key, 256 MiB get a warning.  The limit that it names gets none, nor does that of the manual."""
+        named = parse_size("".join(disk_key_warning(256 * MIB, 2, 4).split()[-4:-2]))
+        self.assertEqual([disk_key_warning(limit, 2, 4) for limit in (named, 384 * MIB)], ["", ""])
 
     def test_kills(self):
         """Only a SIGKILL that the kernel has counted is put down to memory."""
