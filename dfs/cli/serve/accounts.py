@@ -98,9 +98,7 @@ def choose_user(disks: Sequence[str]) -> pwd.struct_passwd:
             lines = " and ".join(f"`sudo {shlex.join(step)}`" for step in steps)
             message = f"{disks[0]} is owned by uid {owner}, which has no account here"
             raise CommandFailed(message, f"run {lines}, and then this command again") from None
-    if (owner_of_dfs := caller()) and not may(
-        pwd.getpwnam("nobody"), [sys.executable, "-P", "-c", "import dfs.cli.entry"]
-    ):
+    if (owner_of_dfs := caller()) and _why_dfs_fails(pwd.getpwnam("nobody")):
         return owner_of_dfs
     if not _has_user():
         systemd.run(*ADD_USER)
@@ -137,10 +135,19 @@ def may(user: pwd.struct_passwd, command: list[str]) -> bool:
         return False
 
 
+def _why_dfs_fails(user: pwd.struct_passwd) -> str:
+    """Return why this user cannot run dfs, or "" if the user can."""
+    try:
+        done = _run_as(user, [sys.executable, "-P", "-c", "import dfs.cli.entry"])
+    except PermissionError as error:
+        return str(error.strerror)
+    return (done.stderr.strip().rpartition("\n")[2] or f"exit code {done.returncode}") if done.returncode else ""
+
+
 def check_access(user: pwd.struct_passwd, paths: Iterable[str]) -> None:
-    if not may(user, [sys.executable, "-P", "-c", "import dfs.cli.entry"]):
+    if reason := _why_dfs_fails(user):
         hint = "install dfs where all users can read it, such as /opt/dfs"
-        raise CommandFailed(f"the user {user.pw_name} cannot run dfs from {sys.prefix}", hint)
+        raise CommandFailed(f"the user {user.pw_name} cannot run dfs from {sys.prefix}: {reason}", hint)
     for above in {os.path.dirname(os.path.realpath(path)) for path in paths}:
         if os.path.isdir(above) and not may(user, ["test", "-x", above]):
             raise CommandFailed(f"the user {user.pw_name} cannot enter {above}", "keep the disks somewhere else")

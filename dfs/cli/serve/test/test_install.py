@@ -96,6 +96,13 @@ class InstallTests(SynchronousTestCase):
         self.assertRaises(CommandFailed, accounts.link_program)
         self.assertEqual(link.read_text(), "another")
 
+    def test_user_that_cannot_run_dfs(self):
+        """The refusal has Python's own reason."""
+        failed = SimpleNamespace(returncode=1, stderr="Traceback\nModuleNotFoundError: No module named 'dfs'\n")
+        self.patch(accounts, "_run_as", lambda *_: failed)
+        error = self.assertRaises(CommandFailed, accounts.check_access, SimpleNamespace(pw_name="dfs"), [])
+        self.assertRegex(error.message, "^the user dfs cannot run dfs from .*: No module named 'dfs'$")
+
     def test_link_without_sudo(self):
         """Root gets the link too, because a container of Proxmox has no other user."""
         linked = []
