@@ -24,6 +24,7 @@ from dfs.client.health.advice import START_SERVE, is_mended_with, needs_owner
 from dfs.client.health.answer import Capacity
 from dfs.client.health.assessment import assess, unreachable
 from dfs.client.health.capacity import room_sentences
+from dfs.client.health.facts import are_awaited
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, repair_need, rounded
 from dfs.disk.probe import DiskState
@@ -133,6 +134,8 @@ def unprotected_lines(health: Health) -> list[str]:
         over = "over " * health.unprotected.is_cut
         named.append(f"and {over}{len(others)} more ({over}{format_size(sum(each.bytes for each in others))})")
     hint = "`dfs mirror add NAME --all --to TARGET` adds one; `dfs mirror exempt BUCKET` marks a bucket that needs none"
+    if are_awaited(health.unprotected, health.mirrors):
+        hint = "a mirror has yet to finish the first copy"
     return [printable(f"backup  missing for {', '.join(named)}"), f"        {hint}"]
 
 

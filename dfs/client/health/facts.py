@@ -3,7 +3,7 @@ it."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from attrs import field, frozen
 
@@ -13,6 +13,12 @@ from dfs.protocol import messages as m
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 
 OF_A_START = (m.ProblemKind.READ_ONLY_MOUNT, m.ProblemKind.FAILED_START)
+
+
+def are_awaited(unprotected: m.Unprotected, mirrors: Iterable[MirrorStatus]) -> bool:
+    """Whether each of these buckets only waits for its first copy, by a mirror that has a target."""
+    mirrored = {each.folder for each in mirrors if each.target}
+    return m.ALL_BUCKETS in mirrored or all(each.folder in mirrored for each in unprotected.buckets)
 
 
 @frozen
@@ -56,9 +62,11 @@ class Facts:
 
     @property
     def lacks_backup(self) -> bool:
-        """Whether some files have no finished backup.  Without files or an answer: whether no mirror has finished."""
+        """Whether some files have no backup, and no mirror is making one.  Without files or an answer: whether no
+        mirror has finished.
+        """
         if self.unprotected is not None and self.bytes:
-            return bool(self.unprotected.buckets)
+            return not are_awaited(self.unprotected, self.mirrors)
         return all(each.copied_up_to_ms is None for each in self.mirrors)
 
     @property

@@ -10,7 +10,17 @@ from dfs.client.health.assessment import assess, unreachable
 from dfs.client.health.capacity import fitting
 from dfs.client.health.survival import limits_of_promise, metadata_fate, metadata_sentence, of_scheme, promise
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
-from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, ProblemKind, SpaceSample
+from dfs.client.results import MirrorStatus
+from dfs.protocol.messages import (
+    Alarm,
+    Backups,
+    Coding,
+    LostFiles,
+    ProblemKind,
+    SpaceSample,
+    Unprotected,
+    UnprotectedBucket,
+)
 from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse, TrashCause, TrashCut, TrashState
 from dfs.protocol.redundancy import PACKING_EFFICIENCY, Scheme
 from dfs.test.marks import slow
@@ -560,6 +570,14 @@ class AdviceTests(SynchronousTestCase):
             (served(alarms=alarms(("drain", "nasa-1"))), ["dfs node undrain nasa-1"]),
         ):
             self.assertEqual(commands(given), expected)
+
+    def test_mirror_is_advised_once(self):
+        """The first copy of a bucket can take days.  Meanwhile its owner is not told to add a mirror."""
+        waiting = Unprotected((UnprotectedBucket("photos/", 100),), False)
+        for folder, target, is_advised in (("*", "", True), ("other/", "s3://b", True), ("*", "s3://b", False)):
+            mirror = MirrorStatus("m", folder, "", target, "first round", 1.0, 3600.0, None, 0, 0, "", None)
+            advice = assess(served(hosts="aaaa", mirrors=(mirror,), unprotected=waiting)).advice
+            self.assertEqual(any("or a mirror" in each.text for each in advice), is_advised, (folder, target))
 
     @slow
     def test_speaks_of_serve(self):

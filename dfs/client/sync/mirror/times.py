@@ -11,7 +11,7 @@ from contextlib import AsyncExitStack
 
 from attrs import evolve
 
-from dfs.client.errors import FileNotFound
+from dfs.client.errors import FileNotFound, HistoryGone
 from dfs.client.results import CopyTime
 from dfs.client.sync.mirror.address import open_copy
 from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation, open_location
@@ -65,8 +65,11 @@ async def _listed_times(setup: Setup, copy: str, every: bool, key: BackupKey | N
     async with AsyncExitStack() as stack:
         try:
             found = await stack.enter_async_context(open_copy(setup, copy, None, key))
-        except (FileNotFound, StateDamaged):  # as after an attack, when the past is needed most
-            found = await stack.enter_async_context(open_copy(setup, copy, "now", key))
+        except (FileNotFound, StateDamaged) as error:  # as after an attack, when the past is needed most
+            try:
+                found = await stack.enter_async_context(open_copy(setup, copy, "now", key))
+            except HistoryGone:
+                raise error from None
         location = found.present
         thinning = Thinning(every)
         if isinstance(location, BucketLocation):

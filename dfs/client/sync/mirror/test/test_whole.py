@@ -15,7 +15,15 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import clusters as command
 from dfs.client.api import ClientOptions, connect
 from dfs.client.context import Context
-from dfs.client.errors import BadRequest, FileExists, Forbidden, Locked, PermissionDenied, PreconditionFailed
+from dfs.client.errors import (
+    BadRequest,
+    FileExists,
+    FileNotFound,
+    Forbidden,
+    Locked,
+    PermissionDenied,
+    PreconditionFailed,
+)
 from dfs.client.results import RoundResult
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync import options as transfers
@@ -610,6 +618,24 @@ class StatusTests(WholeCase):
         self.assertEqual(self.unprotected(), [])
         self.put("x", folder="later/")
         self.assertEqual((self.unprotected(), self.unprotected(reader)), (["later/"], []))
+
+    def test_advice_during_a_first_copy(self):
+        """Nobody is told to add a mirror for a bucket that one is about to copy."""
+
+        def is_mirror_advised():
+            health = self.do(self.fs.monitor.health())
+            return "mirror add" in unprotected_lines(health)[1]
+
+        self.assertTrue(is_mirror_advised())  # the mirror has never run
+        self.round()
+        self.put("x", folder="later/")
+        self.assertFalse(is_mirror_advised())
+
+    def test_times_before_a_first_copy(self):
+        """The command says that there is no copy, and does not advise to run itself."""
+        self.round()
+        error = self.assertRaises(FileNotFound, self.mirror, "times dfs:backup/later")
+        self.assertIn("no mirror has written", error.message)
 
 
 class ScaleTests(WholeCase):
