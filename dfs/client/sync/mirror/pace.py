@@ -17,6 +17,9 @@ from dfs.protocol.messages import Mirror
 MAX_PERIOD = 1800.0
 """Seconds.  That gives 48 rounds a day, and 96 versions of the state."""
 
+MAX_EARLY_ROUNDS = 3
+"""So many more rounds of a period may give new buckets their first copy."""
+
 
 def period_of(mirror: Mirror) -> float:
     """The seconds of a period.  That is at most half the lag that raises an alarm, which leaves the other half for the
@@ -29,6 +32,7 @@ class Pace:
     """The periods of one mirror.  All buckets of a mirror of all buckets share them.
 
     :ivar period: the length of the present one in seconds.  It is 0 if the owner has chosen when rounds run.
+    :ivar early_rounds: how many rounds the present period still allows for new buckets.
     """
 
     def __init__(self, clock: IReactorTime, options: MirrorOptions) -> None:
@@ -37,6 +41,7 @@ class Pace:
         self._last_stamp = 0  # later snapshots belong to the present period
         self._ends_at = -inf
         self.period = 0.0
+        self.early_rounds = 0
 
     @property
     def is_in_period(self) -> bool:
@@ -46,6 +51,7 @@ class Pace:
         """Begin a period for a round that has changes to copy, unless one is running."""
         if self._is_on and not self.is_in_period:
             self.period = period_of(mirror)
+            self.early_rounds = MAX_EARLY_ROUNDS
             self._last_stamp = max(mirror.position, mirror.round)
             self._ends_at = self._clock.seconds() + self.period
 

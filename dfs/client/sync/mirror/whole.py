@@ -10,7 +10,8 @@ The cluster notes which buckets have changed, so a round without changes asks tw
 A bucket that fails rests for a while, and one that takes long goes on beside the next rounds.  So neither holds up the
 others, or the saving of the users.  Each step can be repeated.
 
-Within a period (see pace.py), changes wait.  A further round runs only to end what the first one has left over.
+Within a period (see pace.py), changes wait.  A further round runs only to end what the first one has left over,
+or for a bucket that has no copy yet.
 """
 
 from __future__ import annotations
@@ -125,7 +126,12 @@ class MirrorRunner(Runner):
         has_got_slot = self._lacked_slots and len(self._running) < BUCKETS_AT_ONCE
         if have_all_ended or has_got_slot or self._crash or whole.doubted == RESTORED:
             return True
-        return await self._has_bucket(client, whole, page, self._is_urgent)
+        if await self._has_bucket(client, whole, page, self._is_urgent):
+            return True
+        if self._pace.early_rounds and await self._has_bucket(client, whole, page, self._is_new):
+            self._pace.early_rounds -= 1
+            return True
+        return False
 
     async def _has_work(self, client: BaseClient, whole: Mirror, page: MirrorBucketPage) -> bool:
         is_open = whole.round > 0 or whole.doubted == RESTORED or not page.is_listed
@@ -148,6 +154,9 @@ class MirrorRunner(Runner):
 
     def _is_urgent(self, bucket: MirrorBucket) -> bool:
         return self._is_wanted(bucket) and self._runner_of(bucket.mirror.folder).is_urgent(bucket)
+
+    def _is_new(self, bucket: MirrorBucket) -> bool:
+        return not (bucket.mirror.position or bucket.mirror.round) and self._is_wanted(bucket)
 
     def _runner_of(self, folder: str) -> BucketRunner:
         known = self._resting.get(folder)

@@ -5,7 +5,7 @@ from collections import Counter
 from dfs.client.errors import ClusterFull, Unavailable
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.locations import FolderLocation
-from dfs.client.sync.mirror.pace import MAX_PERIOD
+from dfs.client.sync.mirror.pace import MAX_EARLY_ROUNDS, MAX_PERIOD
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.protocol.messages import ProblemKind
@@ -144,6 +144,15 @@ class AllBucketsTests(PaceChecks, WholeCase):
 
     def copy(self, path):
         return self.do(self.far.read(self.COPY + path))
+
+    @slow
+    def test_new_buckets(self):
+        """Their first copy does not wait for the next period, unless there are very many."""
+        self.start()
+        for number in range(MAX_EARLY_ROUNDS + 1):
+            self.do(self.fs.upload(b"first", f"new{number}/file", replication=1))
+            self.world.run(12.0)
+        self.assertEqual(self.unprotected(), [f"new{MAX_EARLY_ROUNDS}/"])
 
     @slow
     def test_slow_bucket(self):
