@@ -27,6 +27,7 @@ FIELDS = ("endpoint_url", "access_key", "region", "machine", "keep", "limit", "i
 CHANGE_EXAMPLES = """examples:
   dfs mirror change cloud --access-key KEY     a new key; it asks for the secret
   dfs mirror change cloud --leave-out camera   copy this bucket no more
+  dfs mirror change cloud --now                copy the waiting changes at once
   dfs mirror change cloud --limit 20Mbit"""
 
 
@@ -113,6 +114,9 @@ async def change(client: Client, options: argparse.Namespace) -> int:
         f"{name} leaves out {folder_title(each)}; the target keeps what it has of it" for each in options.leave_out
     ]
     lines += [f"{name} copies {folder_title(each)}" for each in options.include]
+    if options.now:
+        await client.mirrors.copy_now(name)
+        lines.append(f"{name} copies what is waiting; `dfs mirror list` says `current` when it is done")
 
     left_out = (await client.mirrors.find(name)).details.left_out
     return shared.report(options, "\n".join(map(printable, lines)), name=name, left_out=left_out)
@@ -124,10 +128,11 @@ def _change_flags(parser: Parser) -> None:
     target_flags(parser)
     text = "copy a bucket again that was left out"
     parser.add_argument("--include", type=parse_bucket, action="append", default=[], metavar="BUCKET", help=text)
+    parser.add_argument("--now", action="store_true", help="end the pause between two rounds")
 
 
 def _check_change(options: argparse.Namespace) -> None:
-    if not (options.to or given_flags(options) or options.leave_out or options.include):
+    if not (options.to or given_flags(options) or options.leave_out or options.include or options.now):
         raise UsageError("nothing is to be changed", "give a flag, such as --access-key or --leave-out")
     if {*options.leave_out} & {*options.include}:
         raise UsageError("--leave-out and --include name the same bucket", "choose one")

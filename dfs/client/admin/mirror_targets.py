@@ -249,20 +249,29 @@ class MirrorTargets(MirrorRecords):
             if former.is_folder and stored.address == former.address and stored.machine in ("", former.machine):
                 stored = evolve(stored, machine=former.machine, folder_id=former.folder_id)
                 if not (new_disk or take_over):
-                    return await self._change_folder(found, stored, former)
+                    await self._store_untested(found, stored, former)
+                    return (_keeps(stored),)
         stored, test = await self._prepare(name, found.mirror.folder, stored, secrets, take_over, is_new=False)
         await self._change(m.ConfigureMirror, name, None, stored, secrets, test.machine, (), ())
         return *test.messages, _who_copies(name, test.machine)
 
-    async def _change_folder(
-        self, found: m.MirrorLag, folder: m.MirrorTarget, former: m.MirrorTarget
-    ) -> tuple[str, ...]:
-        """Store other settings for the same folder.  A consent to take it over stays until a round has used it."""
-        if found.mirror.position <= found.details.edition:
-            folder = evolve(folder, former_owner=former.former_owner)
+    async def copy_now(self, name: str) -> None:
+        """Have `dfs serve` begin a round of this mirror within seconds, instead of after its pause.  It does not wait
+        for the round.  Raises BadRequest if `dfs serve` does not run the mirror.
+        """
+        found = await self.find(name)
+        if found.details.target is None or not found.details.machine:
+            raise BadRequest(f"`dfs serve` does not run the mirror {name}", "start its `dfs mirror run` again")
+        await self._store_untested(found, found.details.target, found.details.target)
+
+    async def _store_untested(self, found: m.MirrorLag, target: m.MirrorTarget, former: m.MirrorTarget) -> None:
+        """Store settings for the same place, which makes `dfs serve` start the mirror anew.  A consent to take the
+        place over stays until a round has used it.
+        """
+        is_consent_unused = found.mirror.position <= found.details.edition
+        target = evolve(target, former_owner=former.former_owner if is_consent_unused else "")
         name = found.mirror.name
-        await self._change(m.ConfigureMirror, name, None, folder, m.TargetSecrets(), found.details.machine, (), ())
-        return (_keeps(folder),)
+        await self._change(m.ConfigureMirror, name, None, target, m.TargetSecrets(), found.details.machine, (), ())
 
     async def leave_out(self, name: str, buckets: Iterable[str] = (), *, include: Iterable[str] = ()) -> None:
         """Have a mirror of all buckets leave some out, or ``include`` them again.  The target keeps what it has of a

@@ -87,6 +87,11 @@ class ServedMirrorTests(ServeCase):
         self.dfs("key", "rotate")
         self.dfs("key", "retire")
         self.assertIn("2 same", self.dfs("mirror", "check", "cloud"))
+        self.dfs("mirror", "change", "cloud", "--interval", "1h")
+        for name in ("photos/3", "photos/4"):  # the round at a start may find the first
+            self.dfs("put", "-", name, data=b"text")
+            self.dfs("mirror", "change", "cloud", "--now")
+            arrives(name)
         self.dfs("mirror", "restore", "cloud/photos/2", "dfs:found")
         self.assertEqual(self.dfs("cat", "found/2"), "text")
 

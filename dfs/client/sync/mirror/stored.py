@@ -23,9 +23,8 @@ async def run_mirror(setup: Setup, options: MirrorOptions, machine: str = "") ->
     async with setup.folder_cluster() as client:
         opened = await client.mirrors.open_target(options.name, machine)
     if opened.is_served and not machine:
-        raise CommandFailed(
-            f"`dfs serve` runs the mirror {options.name} already", "`dfs mirror list` shows how far it is"
-        )
+        hint = f"`dfs mirror list` shows how far it is, and `dfs mirror change {options.name} --now` ends its pause"
+        raise CommandFailed(f"`dfs serve` runs the mirror {options.name} already", hint)
 
     target = opened.target
     interval = options.interval

@@ -43,6 +43,13 @@ class StoredTargetTests(ServeCase):
         self.do(check_one_runner(self.owner, 0.0))
         self.assertEqual(nas.launcher.runners[-1].opened.target.limit, 50_000)
 
+        former = nas.launcher.runners[-1]
+        self.ask(lambda fs: fs.mirrors.copy_now(NAME))
+        self.wait(5.0)
+        self.do(check_one_runner(self.owner, 0.0))
+        self.assertIsNot(nas.launcher.runners[-1], former)
+        self.assertEqual(nas.launcher.runners[-1].opened, former.opened)
+
         self.ask(lambda fs: fs.mirrors.remove(NAME))
         self.wait(5.0)
         self.assertEqual(running_on(self.owner), [])
