@@ -19,7 +19,7 @@ from dfs.protocol.messages import (
     ProblemKind,
     SpaceSample,
     Unprotected,
-    UnprotectedBucket,
+    Usage,
 )
 from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse, TrashCause, TrashCut, TrashState
 from dfs.protocol.redundancy import PACKING_EFFICIENCY, Scheme
@@ -573,7 +573,7 @@ class AdviceTests(SynchronousTestCase):
 
     def test_mirror_is_advised_once(self):
         """The first copy of a bucket can take days.  Meanwhile its owner is not told to add a mirror."""
-        waiting = Unprotected((UnprotectedBucket("photos/", 100),), False)
+        waiting = Unprotected((Usage("photos/", 1, 100, None),), False)
         for folder, target, is_advised in (("*", "", True), ("other/", "s3://b", True), ("*", "s3://b", False)):
             mirror = MirrorStatus("m", folder, "", target, "first round", 1.0, 3600.0, None, 0, 0, "", None)
             advice = assess(served(hosts="aaaa", mirrors=(mirror,), unprotected=waiting)).advice
