@@ -66,6 +66,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST backup-key": backup.new_key,
     "POST add-backup": backup.add,
     "POST leave-out": backup.leave_out,
+    "POST copy-now": backup.copy_now,
     "GET notifications": notifications.targets,
     "POST add-notification": notifications.add,
     "POST remove-notification": notifications.remove,

@@ -19,7 +19,7 @@ MAX_BUCKETS = 1000  # that the page offers to leave out
 
 async def _require_admin(call: Call) -> None:
     if not (await call.fs.users.whoami()).user.admin:
-        raise PermissionDenied("only an admin may set up a backup")
+        raise PermissionDenied("only an admin may manage backups")
 
 
 @contextmanager
@@ -85,3 +85,9 @@ async def add(call: Call) -> Document:
 
 async def leave_out(call: Call) -> None:
     await call.fs.mirrors.leave_out(call.text("name"), _buckets(call, "leave_out"), include=_buckets(call, "include"))
+
+
+async def copy_now(call: Call) -> None:
+    await _require_admin(call)
+    with _with_own_hints("The copy cannot begin"):
+        await call.fs.mirrors.copy_now(call.text("name"))

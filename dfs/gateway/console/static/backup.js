@@ -33,8 +33,16 @@ function row(mirror, buckets) {
     dialog(["Remove the mirror ", named(name), "?"], h("p", {}, ask), "Remove",
       () => post("remove-mirror", { name, confirmed: true }));
   }
-  // The key changes with what the buttons act on, so that no button keeps the listener of another mirror.
-  return h("li", {}, mirrorState(mirror), h("div.row", { "data-key": JSON.stringify([name, mirror.left_out]) },
+  async function copyNow() {
+    await post("copy-now", { name });
+    toast([named(name), " begins to copy within seconds."]);
+  }
+  const hasWaitingChanges = ["copying", "behind"].includes(mirror.state);
+  const canCopyNow = hasWaitingChanges && Boolean(mirror.machine) && !["absent", "writing"].includes(mirror.disk);
+  // The key changes with the buttons and with what they act on, so that no button keeps the listener of another.
+  const key = JSON.stringify([name, mirror.left_out, canCopyNow]);
+  return h("li", {}, mirrorState(mirror), h("div.row", { "data-key": key },
+    canCopyNow && button("Copy now", copyNow, "bare"),
     mirror.folder === "*" && button("Choose buckets", () => chooseBuckets(mirror, buckets), "bare"),
     button("Remove", remove, "bare")));
 }

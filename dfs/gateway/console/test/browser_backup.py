@@ -58,6 +58,11 @@ class BackupTests(BrowserCase):
         trial = self.document("mirror", "test", "cloud", "--backup-key", key)
         self.assertEqual((trial["is_encrypted"], trial["read_files"], trial["passed"]), (True, 1, True))
 
+        self.upload(self.local("file", 1000), "photos/late")
+        self.press("Copy now")
+        self.sees(".mirrors", "cloud is up to date")
+        self.assertTrue(any(name.endswith("photos/late") for name in service.objects()))
+
         self.press("Choose buckets")
         self.page.locator("dialog").get_by_label("camera/").uncheck()
         self.press("Save")

@@ -48,7 +48,7 @@ class ReplicationTests(ConsoleCase):
 
 class BackupTests(ConsoleCase):
     def test_only_admins(self):
-        """No other user tests a target, gets a key, adds a backup or changes what it leaves out."""
+        """No other user tests a target, gets a key, adds a backup, changes what it leaves out or ends its pause."""
         self.cluster.run(self.fs.mirrors.add_all("all"))
         anna = self.user_with(Right.ALL | Right.MANAGE, "")
         given = {
@@ -60,7 +60,7 @@ class BackupTests(ConsoleCase):
             "include": [],
         }
         self.call("GET backup-buckets", 403, anna)
-        for route in ("test-target", "backup-key", "add-backup", "leave-out"):
+        for route in ("test-target", "backup-key", "add-backup", "leave-out", "copy-now"):
             self.call(f"POST {route}", 403, anna, **given)
 
     def test_no_backup_without_a_saved_key(self):
