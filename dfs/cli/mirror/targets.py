@@ -20,6 +20,7 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest
 from dfs.client.sync.options import S3
 from dfs.codec.text import pasted
+from dfs.protocol.messages import RemovableState
 
 FIELDS = ("endpoint_url", "access_key", "region", "machine", "keep", "limit", "interval")
 """The fields of a Target that have a flag of their name."""
@@ -116,10 +117,12 @@ async def change(client: Client, options: argparse.Namespace) -> int:
     lines += [f"{name} copies {folder_title(each)}" for each in options.include]
     if options.now:
         await client.mirrors.copy_now(name)
-        lines.append(f"{name} copies what is waiting; `dfs mirror list` says `current` when it is done")
 
-    left_out = (await client.mirrors.find(name)).details.left_out
-    return shared.report(options, "\n".join(map(printable, lines)), name=name, left_out=left_out)
+    details = (await client.mirrors.find(name)).details
+    if options.now:
+        when = " once its disk is mounted" if details.disk is RemovableState.ABSENT else ""
+        lines.append(f"{name} copies what is waiting{when}; `dfs mirror list` says `current` when it is done")
+    return shared.report(options, "\n".join(map(printable, lines)), name=name, left_out=details.left_out)
 
 
 def _change_flags(parser: Parser) -> None:

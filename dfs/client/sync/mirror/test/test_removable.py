@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.commands.status import mirror_line
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import clusters as command
+from dfs.cli.mirror import targets
 from dfs.cli.parse import parse
 from dfs.client.errors import BadRequest, HistoryGone, Unavailable
 from dfs.client.mirrors import Target
@@ -232,6 +233,19 @@ class CommandTests(UsbCase):
         self.put("new")
         self.assertIn("system's disk", self.refusal(Unavailable, "run m --once"))
         self.assertEqual(self.status().disk, "absent")
+
+    def test_copy_now_while_away(self):
+        """`change --now` promises no copy at once to a disk that is not there."""
+        self.patch(calls, "Setup", partial(Setup, drives=self.socket))
+        self.mirror("change m --to /mnt/usb")
+        self.assertIn("does not run", self.refusal(BadRequest, "change m --now"))
+        self.mirror("run m --once")
+        self.socket.pull()
+        self.refusal(Unavailable, "run m --once")
+        target = self.do(self.fs.mirrors.find("m")).details.target
+        self.do(self.fs.mirrors._change(m.ConfigureMirror, "m", None, target, m.TargetSecrets(), "nas", (), ()))
+        self.do(targets.change(self.fs, parse(["mirror", "change", "m", "--now"])))
+        self.assertIn("once its disk is mounted", self.out.getvalue())
 
     def test_change_while_away(self):
         """Settings can be changed without the disk.  Its mount point stays empty, although no fstab names it."""

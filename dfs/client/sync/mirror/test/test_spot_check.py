@@ -11,7 +11,7 @@ from dfs.client.errors import Unavailable
 from dfs.client.health import ProblemKind
 from dfs.client.mirrors import Target
 from dfs.client.sync.cluster import ToCluster
-from dfs.client.sync.mirror import sample, spot_check
+from dfs.client.sync.mirror import check, sample, spot_check
 from dfs.client.sync.mirror.sample import MAX_BYTES, MAX_FILES, MAX_OF_FILE, Sample
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.mirror.test.test_lost import lose_files
@@ -226,6 +226,20 @@ class UsbTests(UsbCase):
         self.patch(spot_check, "_is_same", pull_first)
         self.assertRaises(Unavailable, self.round)
         self.assertIsNone(self.status().tested_ms)
+
+    def test_pulled_during_a_check(self):
+        """A disk that is pulled during a check is not called damaged either."""
+        shorten_the_week(self)
+        self.round()
+        check_folder = check._check_folder
+
+        async def pull_first(*arguments):
+            self.socket.pull()
+            return await check_folder(*arguments)
+
+        self.patch(check, "_check_folder", pull_first)
+        self.assertRaises(Unavailable, self.mirror, "check m /mnt/usb/backup")
+        self.assertEqual(self.status().test_problem, "")
 
 
 class ServiceTests(ServiceCase):
