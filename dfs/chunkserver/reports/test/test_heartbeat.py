@@ -205,7 +205,7 @@ class MembersTests(SynchronousTestCase):
 
     def test_members_are_learnt_beside_the_dead(self) -> None:
         """Members that were replaced by others are gone for good, and each that is dialed costs a time-out: whoever is
-        left is found at the first question, before it may be replaced, too.  (Seed 332 of the simulator found it.)"""
+        left is found at the first question, before it may be replaced, too."""
         second, cluster = self.add("meta-2"), self.cluster
         gone = [cluster.world.host(f"gone-{number}") for number in range(4)]
         for host in gone:

@@ -37,9 +37,7 @@ class RemovedMeanwhileTests(SynchronousTestCase):
         return {info.name: info.state for info in self.cluster.done(ListNodes(0, 100), NodePage).nodes}
 
     def test_the_next_leader_forgets_it(self) -> None:
-        """S18: a chunk server that was removed under the former leader is unknown to the next one.
-
-        (Seed 14 of the simulator found it.)"""
+        """S18: a chunk server that was removed under the former leader is unknown to the next one."""
         self.cluster.leader().host.kill()
         self.cluster.world.run(5.0)
         self.assertEqual(sorted(self.states()), ["chunk-1", "chunk-2", "chunk-3"])

@@ -72,9 +72,7 @@ class AskTests(TurnsCase):
         self.assertTrue(self.ask(1))
 
     def test_connection_broke(self) -> None:
-        """S15: a node that registers again while its inventory is under way is asked again at once, and once.
-
-        (Seeds 100186 and 100461 of the simulator found it.)"""
+        """S15: a node that registers again while its inventory is under way is asked again at once, and once."""
         self.turns.wanted(1)
         self.assertTrue(self.ask(1))
         self.assertFalse(self.ask(1), "it is sending one")

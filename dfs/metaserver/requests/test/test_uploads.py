@@ -204,7 +204,7 @@ class UploadingTests(SynchronousTestCase):
 
     def test_an_upload_that_nobody_was_told_of_expires(self) -> None:
         """S15, S40: an upload that was begun while its writer's connection broke, so that nobody answered, ends too; so
-        does one that was taken over in the same way.  (Seeds 20 and 23 of the simulator found it.)"""
+        does one that was taken over in the same way."""
         cluster = self.cluster(3, short=True)
         term = cluster.leader().term
         assert term is not None

@@ -149,7 +149,7 @@ class FindingTests(CallerCase):
 
     def test_machines_that_are_gone(self) -> None:
         """A machine without power answers nothing: it costs a moment, not a time-out, though every new client meets
-        it.  (Seeds 815 and 851 of the simulator found it.)"""
+        it."""
         for node in self.nodes[:2]:
             node.crash()
         self.lead(2)

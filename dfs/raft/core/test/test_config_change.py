@@ -14,7 +14,7 @@ class LimitTests(SynchronousTestCase):
     """What would not fit is refused, never raised."""
 
     def test_an_eighth_voter_is_refused(self) -> None:
-        """R54, R56: a learner beside seven voters is not promoted, and the leader leads on.  (Found by seed 15.)"""
+        """R54, R56: a learner beside seven voters is not promoted, and the leader leads on."""
         cluster = Cluster("abcdefg", NoRandomness(), config=Config("?"))
         cluster.elect("a")
         cluster.join("h")
