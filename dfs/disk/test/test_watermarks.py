@@ -22,6 +22,7 @@ class WatermarksTests(SynchronousTestCase):
         self.assertGreater(watermarks.member, watermarks.log + 2 * LOG_SEGMENT)
         self.assertGreaterEqual(watermarks.uploads - watermarks.healing, 16 * MIB)
 
+    @slow
     @given(TOTALS, st.integers(0, 1000))
     def test_tables(self, total, permille):
         """The member's part has room for the growth of the tables and for a second copy."""
