@@ -257,10 +257,13 @@ class MirrorTargets(MirrorRecords):
 
     async def copy_now(self, name: str) -> None:
         """Have `dfs serve` begin a round of this mirror within seconds, instead of after its pause.  It does not wait
-        for the round.  Raises BadRequest if `dfs serve` does not run the mirror.
+        for the round.  Raises BadRequest if the mirror has no stored target, or `dfs serve` does not run it.
         """
         found = await self.find(name)
-        if found.details.target is None or not found.details.machine:
+        if found.details.target is None:
+            hint = "to end its pause, restart its `dfs mirror run`, or the `dfs serve` that has it as --mirror"
+            raise BadRequest(f"the mirror {name} has no stored target", hint)
+        if not found.details.machine:
             raise BadRequest(f"`dfs serve` does not run the mirror {name}", "start its `dfs mirror run` again")
         await self._store_untested(found, found.details.target, found.details.target)
 

@@ -234,6 +234,12 @@ class CommandTests(UsbCase):
         self.assertIn("system's disk", self.refusal(Unavailable, "run m --once"))
         self.assertEqual(self.status().disk, "absent")
 
+    def test_copy_now_without_target(self):
+        """`change --now` does not deny that `dfs serve` runs a mirror, because its --mirror may."""
+        error = self.assertRaises(BadRequest, self.do, self.fs.mirrors.copy_now("m"))
+        self.assertIn("has no stored target", error.message)
+        self.assertIn("--mirror", error.hint)
+
     def test_copy_now_while_away(self):
         """`change --now` promises no copy at once to a disk that is not there."""
         self.patch(calls, "Setup", partial(Setup, drives=self.socket))
