@@ -188,21 +188,25 @@ class TrackedFilesTests(SynchronousTestCase):
             if path.is_file() and name != "dfs/test/test_style.py":
                 yield name, path.read_text(encoding="utf-8", errors="replace")
 
-    def places(self, pattern: re.Pattern[str]) -> list[str]:
+    def places(self, pattern: re.Pattern[str], files: Iterable[tuple[str, str]]) -> list[str]:
         return [
             f"{name}:{number}: {line.strip()[:80]}"
-            for name, text in self.tracked()
+            for name, text in files
             for number, line in enumerate(text.splitlines(), 1)
             if pattern.search(line)
         ]
 
     def test_nothing_is_unfinished(self) -> None:
-        """No file holds a note that something is still to be done."""
-        self.assertEqual(self.places(UNFINISHED), [])
+        """No text file holds a note that something is still to be done.
+
+        A file with a NUL byte is binary, as for git.  Compressed bytes spell such short words by chance.
+        """
+        texts = ((name, text) for name, text in self.tracked() if "\0" not in text)
+        self.assertEqual(self.places(UNFINISHED, texts), [])
 
     def test_no_paths_of_one_machine(self) -> None:
         """No file names a folder of somebody's machine."""
-        self.assertEqual(self.places(FOREIGN_PATHS), [])
+        self.assertEqual(self.places(FOREIGN_PATHS, self.tracked()), [])
 
 
 class OwnTests(SynchronousTestCase):
