@@ -86,6 +86,7 @@ class ParserTests(SynchronousTestCase):
             if start or not rest:
                 self.assertRaises(S3Error, policy.check, fields | {name: f"?{fields[name]}"}, 9)
 
+    @slow
     @seeded
     @given(TEXTS, st.dictionaries(WORDS, TEXTS, max_size=3), st.dictionaries(WORDS, TEXTS.filter(bool), max_size=2))
     def test_link(self, key, metadata, overrides):
