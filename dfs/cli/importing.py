@@ -14,11 +14,11 @@ from dfs.cli.files.tally import DELETED
 from dfs.cli.output import Bar, print_json
 from dfs.cli.sync import Printer, transfer_options
 from dfs.client.api import Client
-from dfs.client.health.words import count, listed
 from dfs.client.results import ImportResult, Mismatch
 from dfs.client.sync.importing.abandon import abandon_move
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.run import run_import
+from dfs.health.words import count, listed
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings

@@ -13,13 +13,13 @@ from dfs.client.results import (
     CheckResult,
     CopyTime,
     LostResult,
-    MirrorStatus,
     Mismatch,
     PruneResult,
     RestoreResult,
     RoundResult,
     TrialResult,
 )
+from dfs.health.mirror_status import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.security.logins import Login
 

@@ -9,8 +9,6 @@ from twisted.logger import Logger
 
 from dfs.client import outage_file
 from dfs.client.api import Client, ClientOptions, connect, move_meta, use_disk_keys
-from dfs.client.health import Health
-from dfs.client.health.assessment import unreachable
 from dfs.client.recipes import close_queues
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError
@@ -20,6 +18,8 @@ from dfs.gateway.http import Exchange, HttpServer
 from dfs.gateway.memory import DEFAULT_MEMORY, MemoryBudget
 from dfs.gateway.refusals import Refusals
 from dfs.gateway.spool import Spool
+from dfs.health import Health
+from dfs.health.assessment import unreachable
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login, admin_login
@@ -110,7 +110,7 @@ class Services:
         return await (await self.client()).monitor.health(counts, self.config.replication)
 
     async def health_without_members(self, last: Health | None, why: str) -> Health:
-        """The health to show while no metadata server answers; see :func:`dfs.client.health.assessment.unreachable`.
+        """The health to show while no metadata server answers; see :func:`dfs.health.assessment.unreachable`.
         Only a gateway with a key file, as each of `dfs serve` has, reads the reason of the outage.
         """
         outage = await self.runtime.threads.run(outage_file.read, self.login.cluster) if self.config.key_file else None

@@ -14,8 +14,8 @@ from collections.abc import Callable, Collection, Mapping
 
 from attrs import evolve
 
-from dfs.client.health.capacity import tables_length
 from dfs.disk.watermarks import Fullness, watermarks_of
+from dfs.health.capacity import tables_length
 from dfs.protocol.levels import WITNESS_LEVEL
 from dfs.protocol.messages import Members
 from dfs.runtime.address import parse_address

@@ -1,4 +1,4 @@
-"""Finds out why the cluster has no leader.  The message for each cause is in :mod:`dfs.client.health.outages`."""
+"""Finds out why the cluster has no leader.  The message for each cause is in :mod:`dfs.health.outages`."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from dfs.client.admin.status import ask
 from dfs.client.errors import DFSError
-from dfs.client.health.outages import SYMPTOMS, TRANSIENT_CAUSES, problem_of, rank
+from dfs.health.outages import SYMPTOMS, TRANSIENT_CAUSES, problem_of, rank
 from dfs.protocol.messages import Done, OutageCause, ReportOutage, ServeOutage
 from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import Runtime

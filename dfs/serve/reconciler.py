@@ -17,7 +17,7 @@ from twisted.internet.defer import Deferred
 from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import DFSError, Unavailable
-from dfs.client.health import Health
+from dfs.health import Health
 from dfs.protocol.levels import FAILED_START_LEVEL, STORED_TARGET_LEVEL
 from dfs.protocol.messages import Backups, GetStatus, LineageReport, Members, NodeInfo, Status
 from dfs.protocol.redundancy import Scheme

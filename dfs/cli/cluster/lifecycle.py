@@ -26,9 +26,9 @@ from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import look
 from dfs.client.admin.status import status as status_document
 from dfs.client.errors import DFSError
-from dfs.client.health.assessment import assess
 from dfs.disk.errors import DiskError, Exists, Locked
 from dfs.disk.real import RealDisk
+from dfs.health.assessment import assess
 from dfs.protocol.connecting.dial import connect as dial
 from dfs.protocol.errors import VersionMismatch
 from dfs.protocol.interfaces import Identity

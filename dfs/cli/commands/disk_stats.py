@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from dfs.cli.output import printable, show_time, table
-from dfs.client.health import Health
-from dfs.client.health.layout import Disk
+from dfs.health import Health
+from dfs.health.layout import Disk
 from dfs.runtime.units import format_sync_time
 
 HEADS = ("disk", "errors", "damaged copies", "counted since", "last scrub ended", "sync time")

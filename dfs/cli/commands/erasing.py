@@ -14,7 +14,7 @@ from attrs import evolve, frozen
 from dfs.cli.output import count, printable
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
-from dfs.client.health import Advice
+from dfs.health import Advice
 from dfs.protocol.messages.folders import Versioning, top_folder
 from dfs.protocol.messages.history import Moment, Snapshot
 from dfs.protocol.values import Lock

@@ -20,8 +20,8 @@ from dfs.client.admin.fsck import CORRUPT, Report
 from dfs.client.admin.status import bad_disks
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
-from dfs.client.health import Advice
-from dfs.client.health.advice import restore_lost
+from dfs.health import Advice
+from dfs.health.advice import restore_lost
 from dfs.protocol.messages.backups import BACKUP_NAME
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.mirrors import ALL_BUCKETS

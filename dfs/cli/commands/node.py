@@ -16,8 +16,8 @@ from dfs.cli.output import count, print_json, table
 from dfs.client.admin.nodes import Operator
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
-from dfs.client.health.layout import Disk
-from dfs.client.health.words import in_order
+from dfs.health.layout import Disk
+from dfs.health.words import in_order
 from dfs.protocol.messages import NodeAnswer, NodeChange, NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_duration, format_size

@@ -13,8 +13,8 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.output import count, print_json, printable, show_time, table
 from dfs.client.admin.status import best_view
 from dfs.client.api import Client
-from dfs.client.health.layout import layout_of
-from dfs.client.health.words import in_order
+from dfs.health.layout import layout_of
+from dfs.health.words import in_order
 from dfs.protocol.messages import Event, EventKind, RebalanceAction, Rebalanced, Redundancy, RepairObstacle
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size

@@ -19,15 +19,15 @@ from dfs.client.admin.mirrors import unprotected_document
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import best_view, disk_state, look
 from dfs.client.errors import Unavailable
-from dfs.client.health import Advice, Health, Problem, Tone
-from dfs.client.health.advice import START_SERVE, is_mended_with, needs_owner
-from dfs.client.health.answer import Capacity
-from dfs.client.health.assessment import assess, unreachable
-from dfs.client.health.capacity import room_sentences
-from dfs.client.health.facts import are_awaited
-from dfs.client.health.layout import Disk, Layout, Starter
-from dfs.client.health.words import joined, repair_need, rounded
 from dfs.disk.probe import DiskState
+from dfs.health import Advice, Health, Problem, Tone
+from dfs.health.advice import START_SERVE, is_mended_with, needs_owner
+from dfs.health.answer import Capacity
+from dfs.health.assessment import assess, unreachable
+from dfs.health.capacity import room_sentences
+from dfs.health.facts import are_awaited
+from dfs.health.layout import Disk, Layout, Starter
+from dfs.health.words import joined, repair_need, rounded
 from dfs.protocol.messages import ALL_BUCKETS, RepairObstacle, ServeOutage
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import REPLICATION

@@ -17,7 +17,7 @@ from dfs.cli.commands.status import leader_line, repair
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.monitor import Monitor, Snapshot
 from dfs.client.errors import Unavailable
-from dfs.client.health.words import in_order
+from dfs.health.words import in_order
 from dfs.protocol.messages.metrics import BOUNDS, Metrics
 from dfs.runtime.concurrency import pause
 from dfs.runtime.units import format_duration, format_size

@@ -20,10 +20,10 @@ from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.status import bad_disks, failed_servers
 from dfs.client.admin.whatif import AllLosses, Pair, WhatIf
 from dfs.client.api import Client
-from dfs.client.health import Health
-from dfs.client.health.capacity import uploads_with
-from dfs.client.health.layout import Disk, Layout, Member, Starter
-from dfs.client.health.survival import is_pair, metadata_after, metadata_fate, stop
+from dfs.health import Health
+from dfs.health.capacity import uploads_with
+from dfs.health.layout import Disk, Layout, Member, Starter
+from dfs.health.survival import is_pair, metadata_after, metadata_fate, stop
 from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState

@@ -16,8 +16,8 @@ from dfs.cli.errors import UsageError
 from dfs.cli.files.folders import folder_named
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
-from dfs.client.health.layout import Layout
-from dfs.client.health.survival import limits_of_promise, of_names, promise
+from dfs.health.layout import Layout
+from dfs.health.survival import limits_of_promise, of_names, promise
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import Coding, FolderPolicy
 from dfs.protocol.messages.folders import top_folder

@@ -15,7 +15,7 @@ from dfs.cli.output import count, print_error, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import under
-from dfs.client.health.words import trash_warning
+from dfs.health.words import trash_warning
 from dfs.protocol.messages import TrashOrder
 from dfs.protocol.messages.space import SPARED_MS
 from dfs.runtime.interfaces import Runtime

@@ -20,7 +20,6 @@ from dfs.cli.output import Bar, count, show_time
 from dfs.cli.sync import Printer
 from dfs.client.admin.mirror_targets import MIN_KEEP
 from dfs.client.errors import DFSError
-from dfs.client.health.words import without_figures
 from dfs.client.results import Mismatch, RoundResult
 from dfs.client.sync.mirror import check as checking
 from dfs.client.sync.mirror import prune as pruning
@@ -31,6 +30,7 @@ from dfs.client.sync.mirror.options import (
 )
 from dfs.client.sync.mirror.stored import run_mirror
 from dfs.client.sync.options import S3, SCHEME
+from dfs.health.words import without_figures
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size

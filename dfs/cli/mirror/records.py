@@ -22,7 +22,7 @@ from dfs.client.admin.mirror_targets import Target
 from dfs.client.admin.mirrors import ALARM_AFTER
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest, FileExists, FileNotFound, Forbidden
-from dfs.client.health.words import shell_word
+from dfs.health.words import shell_word
 from dfs.protocol.errors import UnknownRequest, VersionMismatch
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
 from dfs.runtime.interfaces import Runtime

@@ -13,9 +13,9 @@ from dfs.cli.serve.key_file import InheritedFile
 from dfs.client import logins
 from dfs.client.api import connect
 from dfs.client.errors import DFSError, LocalFileError, Unavailable
-from dfs.client.health import Health
 from dfs.client.logins import Login
 from dfs.client.sync.importing.transient import note_transient
+from dfs.health import Health
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.runtime.container import has_private_network

@@ -17,9 +17,9 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable
 from dfs.cli.serve.launcher import LauncherGone
 from dfs.client import logins
-from dfs.client.health import Health
-from dfs.client.health.words import joined
 from dfs.disk.real import RealDisk
+from dfs.health import Health
+from dfs.health.words import joined
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.supervisor import stop_signals
 from dfs.serve import network

@@ -22,9 +22,9 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import count, print_json
 from dfs.client.api import Client
-from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.real import sync_folder_descriptor
+from dfs.health.layout import Disk, Layout, Starter
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.messages import NodeChange, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES

@@ -10,11 +10,11 @@ from attrs import evolve
 
 from dfs.cli.commands.status import advice_lines, problem_lines, witness_lines
 from dfs.cli.output import printable
-from dfs.client.health import Health, Tone, Verdict
-from dfs.client.health.advice import use_small_machine
-from dfs.client.health.capacity import fitting, room_sentences, small_machines
-from dfs.client.health.layout import Layout
-from dfs.client.health.words import count, joined, scheme_name, sentence_of
+from dfs.health import Health, Tone, Verdict
+from dfs.health.advice import use_small_machine
+from dfs.health.capacity import fitting, room_sentences, small_machines
+from dfs.health.layout import Layout
+from dfs.health.words import count, joined, scheme_name, sentence_of
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import Scheme, best_scheme, is_weaker
 from dfs.runtime.units import format_size

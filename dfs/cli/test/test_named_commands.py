@@ -69,7 +69,7 @@ READERS = {
     "chunkserver/": (*SERVE, "dfs-chunk"),
     "gateway/": (*SERVE, "dfs-gateway"),
     "client/sync/importing/proxies": (*SERVE, "dfs-gateway"),
-    "client/health/": SERVE,
+    "health/": SERVE,
     "serve/": SERVE,
     "cli/serve/": SERVE,
     # The client's errors, by the commands that print them.

@@ -27,12 +27,12 @@ from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import Look, alarms_of, best_view, merge, with_redundancy
 from dfs.client.errors import ChunkUnreadable, FileExists, FileNotFound, LocalFileError, OutputExists, Unavailable
-from dfs.client.health.assessment import assess
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import layout_of
-from dfs.client.health.words import in_order
 from dfs.client.progress import Progress
 from dfs.client.results import DownloadResult, UploadResult
+from dfs.health.assessment import assess
+from dfs.health.facts import Facts
+from dfs.health.layout import layout_of
+from dfs.health.words import in_order
 from dfs.protocol import messages as m
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId, Generation, NodeState

@@ -8,11 +8,11 @@ from typing import Any
 
 from dfs.client.context import Context
 from dfs.client.folders import under
-from dfs.client.health.mirror_targets import title_and_flags
-from dfs.client.health.words import count
 from dfs.client.history import milliseconds
 from dfs.client.names import check_name
-from dfs.client.results import MirrorStatus
+from dfs.health.mirror_status import MirrorStatus
+from dfs.health.mirror_targets import title_and_flags
+from dfs.health.words import count
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS

@@ -25,11 +25,11 @@ from dfs.client.admin.status import (
 from dfs.client.context import Context
 from dfs.client.errors import DFSError
 from dfs.client.folders import Folders
-from dfs.client.health import Health
-from dfs.client.health.assessment import assess
-from dfs.client.health.capacity import used_space
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import layout_of
+from dfs.health import Health
+from dfs.health.assessment import assess
+from dfs.health.capacity import used_space
+from dfs.health.facts import Facts
+from dfs.health.layout import layout_of
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.messages import (

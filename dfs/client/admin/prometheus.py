@@ -12,7 +12,7 @@ from typing import Any
 from attrs import frozen
 
 from dfs.client.admin.monitor import Snapshot
-from dfs.client.health import Health
+from dfs.health import Health
 from dfs.protocol.messages import Usage
 from dfs.protocol.messages.metrics import BOUNDS, Histogram, Metrics, UploadLoad
 

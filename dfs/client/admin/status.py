@@ -20,10 +20,10 @@ from dfs.client import logins
 from dfs.client.admin.mirrors import status_of
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
-from dfs.client.health.advice import START_SERVE
-from dfs.client.health.layout import host_of
-from dfs.client.health.words import in_order
-from dfs.client.results import MirrorStatus
+from dfs.health.advice import START_SERVE
+from dfs.health.layout import host_of
+from dfs.health.mirror_status import MirrorStatus
+from dfs.health.words import in_order
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import InternalError, VersionMismatch

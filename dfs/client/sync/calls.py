@@ -28,7 +28,6 @@ from dfs.client.errors import (
     PreconditionFailed,
 )
 from dfs.client.folders import under
-from dfs.client.health.words import count
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.names import check_parallel
 from dfs.client.progress import Observer, Progress
@@ -60,6 +59,7 @@ from dfs.client.sync.mirror.trial import try_restore
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions, TransferOptions
 from dfs.client.walk import Skipped
+from dfs.health.words import count
 from dfs.protocol.messages import MirrorTarget, TargetSecrets, TargetVerdict
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.logins import Login

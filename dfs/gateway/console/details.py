@@ -9,11 +9,11 @@ from attrs import Factory, define
 
 from dfs.client import s3_metadata as metadata
 from dfs.client.api import Client
-from dfs.client.health.words import servers_listed
 from dfs.client.history import KeptVersion
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.console.files import media_type
+from dfs.health.words import servers_listed
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import LINK, NodeState

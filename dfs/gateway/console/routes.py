@@ -18,7 +18,6 @@ from dfs import __version__
 from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
-from dfs.client.health import Health, ProblemKind
 from dfs.codec.text import pasted
 from dfs.gateway.console import access, archive, details, files, past, search, settings, sign_on, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json, within
@@ -32,6 +31,7 @@ from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.services import Services
 from dfs.gateway.sso.directory import Directory
+from dfs.health import Health, ProblemKind
 from dfs.protocol.messages import Right, is_provider_name
 from dfs.protocol.rights.evaluation import Principal
 from dfs.runtime.address import Address

@@ -25,12 +25,12 @@ from dfs.client.expiry import (
     with_rule_changed,
     without_expiry,
 )
-from dfs.client.health.layout import Layout
-from dfs.client.health.survival import limits_of_promise, of_scheme, promise
 from dfs.client.history import erases_left_snapshots, milliseconds
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
+from dfs.health.layout import Layout
+from dfs.health.survival import limits_of_promise, of_scheme, promise
 from dfs.protocol.messages import ALL_BUCKETS, Action, EventRule, Right, Rule, Usage
 from dfs.protocol.messages.folders import (
     ExpiryFilter,

@@ -18,12 +18,12 @@ from attrs import define
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound, PermissionDenied
-from dfs.client.health.words import sentence_of, trash_warning
 from dfs.client.undo import Difference
 from dfs.codec.record import record
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, versions_in
 from dfs.gateway.http import HttpError
+from dfs.health.words import sentence_of, trash_warning
 from dfs.protocol.messages import FileInfo, TrashOrder, Version, VersionPage
 from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.concurrency import gather, pause

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from dfs import __version__
-from dfs.client.health.layout import Disk
 from dfs.client.iam.fields import Fields
 from dfs.gateway.http import Response
 from dfs.gateway.minio.call import AdminCall, plain
 from dfs.gateway.s3.errors import S3Error
+from dfs.health.layout import Disk
 from dfs.protocol.errors import BadRequest
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from base64 import urlsafe_b64decode
 
-from dfs.client.health import Health
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Request, Response
 from dfs.gateway.minio.cluster import is_online
 from dfs.gateway.probes import COUNT_TIMEOUT, PROBE_TIMEOUT, CachedProbe
 from dfs.gateway.services import Services
+from dfs.health import Health
 from dfs.protocol.errors import DFSError, PermissionDenied
 
 PATH = "/minio/v2/metrics/cluster"

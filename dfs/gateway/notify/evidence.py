@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from dfs.client.health import Health, ProblemKind
-from dfs.client.health.layout import Disk, Starter, host_of
 from dfs.codec.record import record
 from dfs.disk.probe import DiskState
+from dfs.health import Health, ProblemKind
+from dfs.health.layout import Disk, Starter, host_of
 
 OF_SPACE = (ProblemKind.FULL, ProblemKind.TOO_FEW_DISKS)
 

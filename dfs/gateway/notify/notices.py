@@ -6,9 +6,9 @@ from collections.abc import Iterable
 
 from attrs import define
 
-from dfs.client.health import Problem, ProblemKind, Tone
 from dfs.codec.record import record
 from dfs.gateway.notify.evidence import Absent, Evidence
+from dfs.health import Problem, ProblemKind, Tone
 
 SETTLE_SECONDS = 10.0
 """Seconds for which a problem or its end must last before that is reported.  An election or a restart is shorter."""

@@ -1,4 +1,4 @@
-"""Messages that report why `dfs serve` serves nothing.  They carry only facts; :mod:`dfs.client.health.outages` words
+"""Messages that report why `dfs serve` serves nothing.  They carry only facts; :mod:`dfs.health.outages` words
 them and gives advice.
 """
 

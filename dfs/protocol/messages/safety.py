@@ -31,7 +31,7 @@ class ProblemKind(enum.StrEnum):
     comment names the subject.
     """
 
-    # Found by clients (dfs.client.health), which also merge alarms of these kinds into their own findings.
+    # Found by clients (dfs.health), which also merge alarms of these kinds into their own findings.
     NO_LEADER = "no-leader"  # none, or an OutageCause; of an alarm, the member that knows no leader
     MACHINE = "machine"  # its host
     DISK = "disk"  # its chunk server

@@ -15,11 +15,11 @@ from attrs import evolve, frozen
 
 from dfs.client.api import ClientOptions, connect
 from dfs.client.errors import DFSError
-from dfs.client.health import Health
 from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.overlay import OverlayDisk
+from dfs.health import Health
 from dfs.kv.engines import AUTO
 from dfs.kv.errors import StoreError
 from dfs.metaserver.apply.machine import MetadataMachine

@@ -27,7 +27,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
-from dfs.client.health import Health
+from dfs.health import Health
 from dfs.metaserver.server import MetaServer
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import FileRecord, FileState
@@ -61,7 +61,7 @@ class Promise(enum.Enum):
 
 
 class Unit(enum.Enum):
-    """The unit in which losses are counted: the fields of dfs.client.health.Losses."""
+    """The unit in which losses are counted: the fields of dfs.health.Losses."""
 
     DISKS = "disks"
     MACHINES = "machines"

@@ -11,13 +11,13 @@ from attrs import evolve
 
 from dfs.client.admin.mirror_targets import FOLDER_ALARM_AFTER
 from dfs.client.api import Client
-from dfs.client.results import MirrorStatus
 from dfs.client.sync.mirror.check import check
 from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
 from dfs.client.sync.mirror.probe import probe
 from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.options import TransferOptions
 from dfs.client.times import show_time
+from dfs.health.mirror_status import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey
 from dfs.simulation.mirror.events import MIRROR_TIMEOUT, catch_up

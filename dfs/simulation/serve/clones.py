@@ -8,7 +8,7 @@ import re
 from contextlib import suppress
 
 from dfs.client.errors import DFSError
-from dfs.client.health import Health
+from dfs.health import Health
 from dfs.serve.labels import KEPT_CLONE, TRY_CLONE
 from dfs.simulation.serve.changes import StoredFile
 from dfs.simulation.serve.launcher import DEAD_AFTER

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from dfs.client.health import Health
 from dfs.disk.watermarks import watermarks_of
+from dfs.health import Health
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.protocol.values import NodeState

@@ -16,11 +16,11 @@ from dfs.client.admin.invitations import make_invitation
 from dfs.client.admin.rebuild import Rebuild, Settings
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.errors import DFSError
-from dfs.client.health import Health
-from dfs.client.health.answer import Problem
-from dfs.client.health.assessment import unreachable
-from dfs.client.health.outages import NOT_SERVED
 from dfs.client.logins import Login
+from dfs.health import Health
+from dfs.health.answer import Problem
+from dfs.health.assessment import unreachable
+from dfs.health.outages import NOT_SERVED
 from dfs.metaserver.tables import schema
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import MIN_CHUNK_SIZE, NodeState

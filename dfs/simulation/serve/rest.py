@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from dfs.client.errors import DFSError
-from dfs.client.health import Health
+from dfs.health import Health
 from dfs.protocol.messages import NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness

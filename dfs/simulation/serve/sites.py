@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from dfs.client.health import SiteSurvival
+from dfs.health import SiteSurvival
 from dfs.protocol.redundancy import machines_survived
 from dfs.simulation.serve.holdings import gives_file
 from dfs.simulation.serve.machines import ServedMachine

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dfs.client.health import Health
+from dfs.health import Health
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.events import sound_health
 from dfs.simulation.serve.holdings import record_of

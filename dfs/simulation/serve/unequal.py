@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dfs.client.health.capacity import small_machines
+from dfs.health.capacity import small_machines
 from dfs.protocol.redundancy import NO_LESS
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.owner import Owner

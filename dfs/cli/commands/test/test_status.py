@@ -19,10 +19,10 @@ from dfs.cli.parse import parse
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import Look, ask, ask_all, look, merge, status
 from dfs.client.errors import Unavailable
-from dfs.client.health.advice import START_SERVE
-from dfs.client.health.assessment import assess
-from dfs.client.health.test.clusters import COPIES, ONE, served
 from dfs.client.outage_file import OutageFile
+from dfs.health.advice import START_SERVE
+from dfs.health.assessment import assess
+from dfs.health.test.clusters import COPIES, ONE, served
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import Alarm, GetStatus, ServeLine, ServeOutage, Status
 from dfs.protocol.messages.health import DiskStats

@@ -13,8 +13,8 @@ from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.cli.serve.retire import meant
 from dfs.cli.test.test_history import HistoryCase
-from dfs.client.health.answer import Capacity
-from dfs.client.health.layout import Disk, Layout, Member, Starter
+from dfs.health.answer import Capacity
+from dfs.health.layout import Disk, Layout, Member, Starter
 from dfs.protocol.redundancy import Scheme
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.test.marks import slow

@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.serve import welcome
 from dfs.cli.serve.announcer import STUCK_AFTER, Announcer
 from dfs.client.errors import Unavailable
-from dfs.client.health.assessment import assess
-from dfs.client.health.test.clusters import CODED, COPIES, ONE, THREE, served
+from dfs.health.assessment import assess
+from dfs.health.test.clusters import CODED, COPIES, ONE, THREE, served
 from dfs.protocol.messages import Coding
 
 URLS = ["http://a:9000", "https://a:9443"]

@@ -14,11 +14,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from dfs.client.health.words import shell_word
 from dfs.disk.errors import DiskError
 from dfs.disk.file_systems import Mount, is_within, listed_in_fstab, mount_of, read_mount_table
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk, translated
+from dfs.health.words import shell_word
 
 MOUNT_FOLDERS = ("/mnt", "/media", "/run/media")
 

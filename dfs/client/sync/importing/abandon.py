@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from dfs.client.base import BaseClient
-from dfs.client.health.words import listed
 from dfs.client.sync.importing.options import ImportOptions
+from dfs.health.words import listed
 from dfs.protocol.messages import MOVE_NOTE
 from dfs.runtime.errors import CommandFailed
 

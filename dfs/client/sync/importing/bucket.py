@@ -10,7 +10,6 @@ from typing import Any
 from attrs import evolve
 
 from dfs.client.errors import ClusterFull, DFSError, FileExists, PermissionDenied, Unavailable
-from dfs.client.health.words import count
 from dfs.client.names import is_bucket_name
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync.exposure import Exposure
@@ -27,6 +26,7 @@ from dfs.client.sync.importing.settings import Setting
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Totals, VersionImport
 from dfs.client.sync.s3 import FromBucket
+from dfs.health.words import count
 from dfs.protocol.messages import MOVE_NOTE, Public, Versioning
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import Provenance

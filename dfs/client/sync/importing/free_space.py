@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from attrs import define, evolve, frozen
 
 from dfs.client.errors import ClusterFull
-from dfs.client.health import Health, Problem, ProblemKind, Tone
-from dfs.client.health.capacity import fitting
-from dfs.client.health.layout import Disk
 from dfs.client.sync.importing.listing import BadAnswer
 from dfs.disk.watermarks import watermarks_of
+from dfs.health import Health, Problem, ProblemKind, Tone
+from dfs.health.capacity import fitting
+from dfs.health.layout import Disk
 from dfs.protocol.redundancy import MAX_DATA, Scheme
 from dfs.protocol.values import PIECE
 from dfs.runtime.local_cluster import BESIDE_MINIO

@@ -29,7 +29,6 @@ from typing import TypeVar
 from attrs import Factory, define, evolve, frozen
 
 from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, Unavailable
-from dfs.client.health.words import count
 from dfs.client.sync.bucket import Refused, Replaced
 from dfs.client.sync.importing.eraser import Eraser
 from dfs.client.sync.importing.free_space import TOO_FULL, Space, obstacle
@@ -39,6 +38,7 @@ from dfs.client.sync.importing.options import ImportObserver
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Copy, Name, VersionImport
 from dfs.client.sync.s3 import FromBucket
+from dfs.health.words import count
 from dfs.protocol.errors import FileTooLarge
 from dfs.runtime.concurrency import for_each, pause
 

@@ -10,8 +10,6 @@ from attrs import evolve
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, PermissionDenied, Unavailable
-from dfs.client.health import Health
-from dfs.client.health.words import count, listed, rounded, sentence_of
 from dfs.client.progress import Meter
 from dfs.client.results import ImportResult, Mismatch
 from dfs.client.sync.importing.free_space import TOO_FULL, Drives, Reclaimable, Space, obstacle
@@ -19,6 +17,8 @@ from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.transient import check_lasting
 from dfs.client.sync.importing.users import MAX_ARCHIVE, import_users
 from dfs.client.sync.sides import open_service
+from dfs.health import Health
+from dfs.health.words import count, listed, rounded, sentence_of
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime

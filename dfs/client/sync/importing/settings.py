@@ -21,13 +21,13 @@ from dfs.client.base import BaseClient
 from dfs.client.cors import ELEMENTS, OPEN_CORS, CorsRule
 from dfs.client.errors import BadRequest, FileNotFound
 from dfs.client.expiry import with_ids
-from dfs.client.health.words import count
 from dfs.client.iam.public import BLOCKS, nearest_public
 from dfs.client.lifecycle import DAY_MS, rule_from_xml
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync.bucket import UNSUPPORTED, Bucket, Refused
 from dfs.client.sync.bucket_settings import Granted
 from dfs.client.sync.importing.listing import MODES, BadAnswer, parse_xml
+from dfs.health.words import count
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.messages import EventRule, ExpiryRule, Locking, Rule, Versioning
 from dfs.protocol.messages.events import MAX_EVENT_RULES

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dfs.client.base import BaseClient
-from dfs.client.health.layout import Layout
+from dfs.health.layout import Layout
 from dfs.protocol.messages.imports import TRANSIENT_NOTE
 from dfs.runtime.errors import UsageError
 

@@ -11,7 +11,6 @@ from attrs import evolve
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError
-from dfs.client.health.words import shell_word
 from dfs.client.results import RoundResult
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror import exact_settings
@@ -24,6 +23,7 @@ from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.run import MAX_BACKOFF, MAX_REST, Runner, check_owner, cut_text
 from dfs.client.sync.mirror.state import OWN_FILES, State, StateDamaged, StateEncrypted
 from dfs.client.sync.mirror.views import SourceView
+from dfs.health.words import shell_word
 from dfs.protocol.messages import ALL_BUCKETS, HistorySettings, Mirror, MirrorBucket, MirrorStep
 from dfs.runtime.errors import CommandFailed, UsageError
 

@@ -11,12 +11,12 @@ from attrs import evolve, field, frozen
 from dfs.client.admin.mirror_targets import MIN_RATE_LIMIT
 from dfs.client.base import BaseClient
 from dfs.client.folders import under
-from dfs.client.health.mirror_targets import with_flags
 from dfs.client.names import check_name
 from dfs.client.sync.directory.drives import Drives, RealDrives
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import BUCKET, S3, SCHEME, ServiceKeys, TransferOptions
 from dfs.client.sync.route import Budget, RateLimit
+from dfs.health.mirror_targets import with_flags
 from dfs.protocol.messages import MirrorTarget, TargetSecrets
 from dfs.protocol.security.mirror_keys import MirrorKey
 from dfs.runtime.errors import UsageError

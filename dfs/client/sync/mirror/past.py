@@ -16,11 +16,11 @@ from datetime import UTC, datetime
 from attrs import evolve, frozen
 
 from dfs.client.errors import BadTime, HistoryGone
-from dfs.client.health.words import count
 from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation, Location, directory_of
 from dfs.client.sync.mirror.state import OWN_FILES, STATE, State, StateDamaged
 from dfs.client.sync.objects import is_repaired
 from dfs.client.times import parse_time, show_time
+from dfs.health.words import count
 from dfs.protocol.messages import HistorySettings, Moment, Schedule
 from dfs.protocol.messages.folders import top_folder
 

@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, HistoryGone
-from dfs.client.health.words import count, shell_word
 from dfs.client.results import Mismatch, PruneResult
 from dfs.client.sync.compare import Change
 from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
@@ -23,6 +22,7 @@ from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.run import check_apart, check_owner
 from dfs.client.sync.mirror.state import OWN_FILES, State
 from dfs.client.sync.mirror.views import SourceView
+from dfs.health.words import count, shell_word
 from dfs.protocol.messages import Mirror, MirrorStep
 from dfs.protocol.messages.mirrors import RESTORED, waiting
 from dfs.runtime.concurrency import for_each

@@ -13,7 +13,6 @@ from attrs import evolve, frozen
 from dfs.client.base import BaseClient
 from dfs.client.errors import FileExists, FileNotFound, HistoryGone, PreconditionFailed
 from dfs.client.folders import under
-from dfs.client.health.words import count
 from dfs.client.history import Difference
 from dfs.client.many import Ended
 from dfs.client.progress import Observer
@@ -28,6 +27,7 @@ from dfs.client.sync.mirror.run import WATCH_INTERVAL
 from dfs.client.sync.mirror.settings import apply_settings, check_default_lock, check_exposure, had_locks
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
 from dfs.client.sync.objects import is_repaired
+from dfs.health.words import count
 from dfs.protocol.messages import ALL_BUCKETS, Moment
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.security.backup_keys import BackupKey

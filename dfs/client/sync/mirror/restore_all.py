@@ -31,7 +31,6 @@ from dfs.client.errors import (
     PermissionDenied,
     Unavailable,
 )
-from dfs.client.health.words import count
 from dfs.client.progress import Meter, Progress
 from dfs.client.results import RestoreResult
 from dfs.client.sync.bucket_settings import Stored
@@ -54,6 +53,7 @@ from dfs.client.sync.mirror.restore_users import (
 from dfs.client.sync.mirror.settings import NotApplied, check_exposure
 from dfs.client.sync.mirror.state import State
 from dfs.client.sync.mirror.views import BucketView, may_have_lost_lock, saved_lock
+from dfs.health.words import count
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey, SavedUsers
 from dfs.protocol.values import Lock, LockMode

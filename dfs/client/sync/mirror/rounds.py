@@ -36,7 +36,6 @@ from dfs.client.errors import (
     Unavailable,
 )
 from dfs.client.folders import is_marker
-from dfs.client.health.words import count
 from dfs.client.many import Ended
 from dfs.client.results import RoundResult
 from dfs.client.sync.compare import BATCH_NAMES, Change, Entry, Listing, Step, stored_listing
@@ -48,6 +47,7 @@ from dfs.client.sync.mirror.marker import saved_marker
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.state import DELETE, OWN_FILES, State
 from dfs.client.sync.route import RequestFailed
+from dfs.health.words import count
 from dfs.protocol.messages import ChangeKind, Mirror, Moment
 from dfs.runtime.concurrency import batches, gather
 from dfs.runtime.locks import Semaphore, locked

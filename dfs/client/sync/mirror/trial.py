@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import Counter
 
 from dfs.client.errors import ChunkUnreadable, DFSError, FileNotFound, Unavailable
-from dfs.client.health.words import count
 from dfs.client.results import TrialResult
 from dfs.client.sync.compare import Entry
 from dfs.client.sync.mirror import census, exact_settings
@@ -22,6 +21,7 @@ from dfs.client.sync.mirror.recover import Inventory
 from dfs.client.sync.mirror.sample import Sample, length_to_read
 from dfs.client.sync.mirror.state import State
 from dfs.client.sync.route import READ_LENGTH
+from dfs.health.words import count
 from dfs.protocol.messages import ADMIN, ALL_BUCKETS
 from dfs.protocol.security.backup_keys import BackupKey, SavedUsers
 from dfs.runtime.errors import CommandFailed, UsageError

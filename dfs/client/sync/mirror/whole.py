@@ -28,7 +28,6 @@ from twisted.internet.defer import CancelledError, Deferred
 from dfs.client.base import BaseClient
 from dfs.client.errors import ClusterFull, DFSError, Unavailable
 from dfs.client.folders import under
-from dfs.client.health.words import count
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
 from dfs.client.sync.mirror.bucket_run import BucketRunner, has_files
@@ -40,6 +39,7 @@ from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.run import MAX_REST, Runner, check_owner, cut_text
 from dfs.client.sync.mirror.state import State, StateDamaged, source_of
 from dfs.client.sync.options import S3, SCHEME
+from dfs.health.words import count
 from dfs.protocol.lineage import supersedes
 from dfs.protocol.messages import Mirror, MirrorBucket, MirrorBucketPage, MirrorStep
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED

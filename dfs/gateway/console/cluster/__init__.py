@@ -8,5 +8,5 @@ notifications  the targets that are notified of problems
 picture        the lines and the machines, ready to be drawn; pure
 events         what happened lately; pure
 
-What these pages say of the files' safety comes from dfs.client.health.
+What these pages say of the files' safety comes from dfs.health.
 """

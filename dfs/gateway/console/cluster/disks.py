@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from dfs.client.health import Health
-from dfs.client.health.layout import Disk
 from dfs.gateway.console.cluster import picture
+from dfs.health import Health
+from dfs.health.layout import Disk
 from dfs.runtime.units import format_sync_time
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from dfs.client.health.layout import MAX_NAMED, Layout
-from dfs.client.health.words import in_order, listed
+from dfs.health.layout import MAX_NAMED, Layout
+from dfs.health.words import in_order, listed
 from dfs.protocol.messages import Event, EventKind
 from dfs.runtime.units import format_size
 

@@ -8,13 +8,13 @@ import shlex
 from attrs import asdict
 
 from dfs.client.admin.invitations import invitation_line, is_loopback_only, make_invitation
-from dfs.client.health import Capacity
-from dfs.client.health.advice import ADD_DISK
-from dfs.client.health.capacity import MIN_HOURS, RATE_HOURS, room_sentences, used_space
-from dfs.client.health.layout import Layout, Starter
-from dfs.client.health.words import DAY, HOUR, MINUTE, joined, rounded, sentence_of
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.http import HttpError
+from dfs.health import Capacity
+from dfs.health.advice import ADD_DISK
+from dfs.health.capacity import MIN_HOURS, RATE_HOURS, room_sentences, used_space
+from dfs.health.layout import Layout, Starter
+from dfs.health.words import DAY, HOUR, MINUTE, joined, rounded, sentence_of
 from dfs.protocol.messages import SpaceSample
 from dfs.runtime.container import INNER_ADDRESSES, POD, has_private_network
 from dfs.runtime.units import format_size

@@ -16,17 +16,17 @@ from dfs.client.admin.mirrors import unprotected_document
 from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client
-from dfs.client.health import Advice, Health, Tone, Verdict
-from dfs.client.health.advice import needs_owner
-from dfs.client.health.capacity import room_sentences
-from dfs.client.health.survival import metadata_fate, metadata_sentence
-from dfs.client.health.words import count, joined, scheme_name
 from dfs.gateway.console.call import Call, Document, argument, within
 from dfs.gateway.console.cluster import disks, picture
 from dfs.gateway.console.cluster.events import lately
 from dfs.gateway.console.sessions import Signer
 from dfs.gateway.http import HttpError
 from dfs.gateway.services import Services
+from dfs.health import Advice, Health, Tone, Verdict
+from dfs.health.advice import needs_owner
+from dfs.health.capacity import room_sentences
+from dfs.health.survival import metadata_fate, metadata_sentence
+from dfs.health.words import count, joined, scheme_name
 from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.messages import NodeChange, Overview, Right, Unprotected, mirrored_prefix
 from dfs.protocol.rights.evaluation import Principal

@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 from attrs import asdict
 
 from dfs.client.admin.survey import Part
-from dfs.client.health import Health, ProblemKind
-from dfs.client.health.layout import Disk, Layout, Starter
-from dfs.client.health.words import spelled
 from dfs.codec.record import record
 from dfs.disk.probe import DiskState
+from dfs.health import Health, ProblemKind
+from dfs.health.layout import Disk, Layout, Starter
+from dfs.health.words import spelled
 from dfs.protocol.messages import Census, Redundancy, SurveyedChunk
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState

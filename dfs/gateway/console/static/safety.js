@@ -1,4 +1,4 @@
-// The first page: one sentence, one picture, and what to do. The words come from dfs.client.health.
+// The first page: one sentence, one picture, and what to do. The words come from dfs.health.
 
 import { session } from "./api.js";
 import { followHealth, health } from "./health.js";

@@ -5,10 +5,10 @@ from urllib.parse import urlencode
 
 from attrs import evolve
 
-from dfs.client.health import layout
 from dfs.gateway.console import metrics
 from dfs.gateway.console.routes import CALLS
 from dfs.gateway.console.test.test_files import ConsoleCase
+from dfs.health import layout
 from dfs.protocol.messages import Right, Rule
 
 HOOK = "http://127.0.0.1:1/hidden-hook"  # never connected to

@@ -9,10 +9,10 @@ from urllib.parse import urlencode
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health import layout
 from dfs.gateway.console import archive, past, trash
 from dfs.gateway.console.routes import API, CALLS
 from dfs.gateway.test.simulated import GatewayCase
+from dfs.health import layout
 from dfs.protocol.messages import ExpiryRule, FileInfo, Right, Rule
 from dfs.protocol.messages.folders import Schedule
 

@@ -3,15 +3,15 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health import Capacity
-from dfs.client.health.assessment import assess
-from dfs.client.health.capacity import growth_rate
-from dfs.client.health.test.clusters import CODED, COPIES, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.gateway.console.cluster import disks, picture
 from dfs.gateway.console.cluster.growth import disk_steps, forecast
 from dfs.gateway.console.cluster.health import verdict_document
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.http import HttpError
+from dfs.health import Capacity
+from dfs.health.assessment import assess
+from dfs.health.capacity import growth_rate
+from dfs.health.test.clusters import CODED, COPIES, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.protocol.messages import Alarm, SpaceSample
 from dfs.protocol.messages.health import DiskStats
 from dfs.protocol.redundancy import Scheme

@@ -7,13 +7,13 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.events.sender import Posted
-from dfs.client.health import Advice, Problem, ProblemKind, Tone
-from dfs.client.health.assessment import assess
-from dfs.client.health.test.clusters import CODED, COPIES, ONE, TWO, facts, served
 from dfs.gateway.notify import delivery
 from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import RENOTIFY_AFTER, SETTLE_SECONDS, Notice, Problems
 from dfs.gateway.notify.test.receiver import KeepingReceiver, RawReceiver, Receiver
+from dfs.health import Advice, Problem, ProblemKind, Tone
+from dfs.health.assessment import assess
+from dfs.health.test.clusters import CODED, COPIES, ONE, TWO, facts, served
 from dfs.protocol.messages import Alarm, Backups, NotifyTarget, TrashCause, TrashCut, TrashState
 
 HOSTILE = delivery.document(Notice("began", "<!channel> $(touch x) & `id`", "mirror", "m"), "c1", "nas:9000", 0)

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health import Losses
+from dfs.health import Losses
 from dfs.metaserver.background.warnings import REPORT_LIFETIME
 from dfs.metaserver.leader import census as taker
 from dfs.metaserver.leader.pace import LONG_IDLE_INTERVAL

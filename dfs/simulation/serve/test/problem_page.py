@@ -22,13 +22,13 @@ from twisted.trial.reporter import TestResult
 from twisted.trial.runner import TestLoader
 
 from dfs.cli.commands.status import problem_lines
-from dfs.client.health import Problem
-from dfs.client.health.assessment import assess, unreachable
-from dfs.client.health.facts import Facts
-from dfs.client.health.outages import problem_of
-from dfs.client.health.test.clusters import COPIES, ONE, SHARDS, TWO, served
-from dfs.client.health.verdict import STILL_STORED
 from dfs.disk.file_systems import MERGERFS, Mount, risk_of
+from dfs.health import Problem
+from dfs.health.assessment import assess, unreachable
+from dfs.health.facts import Facts
+from dfs.health.outages import problem_of
+from dfs.health.test.clusters import COPIES, ONE, SHARDS, TWO, served
+from dfs.health.verdict import STILL_STORED
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.protocol import messages as m
 from dfs.serve import labels, unsafe_folders

@@ -17,9 +17,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.connect import settings_of
 from dfs.cli.main import call
 from dfs.cli.parse import parse
-from dfs.client.health import Advice, problems
-from dfs.client.health.outages import problem_of
 from dfs.disk.watermarks import watermarks_of
+from dfs.health import Advice, problems
+from dfs.health.outages import problem_of
 from dfs.kv.interfaces import Batch, scan_all
 from dfs.metaserver import server as meta_server
 from dfs.metaserver.config import MetaConfig

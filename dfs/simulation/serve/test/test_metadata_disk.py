@@ -1,6 +1,6 @@
 """`dfs serve --metadata`."""
 
-from dfs.client.health import advice
+from dfs.health import advice
 from dfs.runtime.local_cluster import METADATA, disk_of, is_metadata_disk
 from dfs.serve import metadata_disk
 from dfs.serve.mounts import Hardware

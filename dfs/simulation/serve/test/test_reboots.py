@@ -1,7 +1,7 @@
 """Repair waits for a whole machine, and for nothing less."""
 
 from dfs.chunkserver.reports.members import Reporters
-from dfs.client.health import ProblemKind
+from dfs.health import ProblemKind
 from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.healing.planner import Planner
 from dfs.protocol.levels import LEVEL_8

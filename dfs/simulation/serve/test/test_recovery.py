@@ -8,10 +8,10 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health.outages import NOT_SERVED
 from dfs.client.watch import batches
 from dfs.disk.errors import DiskError, Locked
 from dfs.disk.watermarks import LOG_WATERMARK
+from dfs.health.outages import NOT_SERVED
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, note_damage
 from dfs.metaserver.requests import status

@@ -3,8 +3,8 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import ClusterFull
-from dfs.client.health.layout import Disk
 from dfs.client.sync.importing.free_space import Drives, Reclaimable, Space
+from dfs.health.layout import Disk
 from dfs.protocol.redundancy import Scheme
 
 GIB = 1 << 30

@@ -11,14 +11,15 @@ from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
 from dfs.client.download.chunk_map import ChunkMap
 from dfs.client.errors import ChunkUnreadable, PreconditionFailed
-from dfs.client.health.advice import restore_lost
-from dfs.client.health.mirror_targets import title_and_flags
-from dfs.client.results import LostResult, MirrorStatus
+from dfs.client.results import LostResult
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.client.sync.test.services import AMAZON
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
+from dfs.health.advice import restore_lost
+from dfs.health.mirror_status import MirrorStatus
+from dfs.health.mirror_targets import title_and_flags
 from dfs.metaserver.requests import mirrors as mirror_requests
 from dfs.protocol import messages as m
 from dfs.protocol.levels import LEVEL

@@ -8,7 +8,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands.status import mirror_line
 from dfs.client.errors import Unavailable
-from dfs.client.health import ProblemKind
 from dfs.client.mirrors import Target
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror import check, sample, spot_check
@@ -22,6 +21,7 @@ from dfs.client.sync.mirror.test.test_whole import RUN as WHOLE_RUN
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.client.sync.test.services import AMAZON
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
+from dfs.health import ProblemKind
 from dfs.metaserver.tables import mirrors as tables
 from dfs.runtime.concurrency import pause
 from dfs.test.marks import slow

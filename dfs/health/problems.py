@@ -12,9 +12,10 @@ from posixpath import dirname
 
 from attrs import evolve
 
-from dfs.client.health import advice
-from dfs.client.health.answer import Advice, Capacity, Problem, Tone
-from dfs.client.health.capacity import (
+from dfs.disk.probe import DiskState
+from dfs.health import advice
+from dfs.health.answer import Advice, Capacity, Problem, Tone
+from dfs.health.capacity import (
     full_beside_one,
     has_one_disk_left,
     has_too_few_disks,
@@ -22,12 +23,11 @@ from dfs.client.health.capacity import (
     limiting_disks,
     room_sentences,
 )
-from dfs.client.health.facts import OF_A_START, Facts
-from dfs.client.health.layout import Disk, Member, Starter, host_of
-from dfs.client.health.outages import NOT_SERVED, problem_of, root_cause
-from dfs.client.health.survival import awaited, lost_files
-from dfs.client.health.words import HOUR, count, joined, listed, rounded, sentence_of, too_few_answer, trash_warning
-from dfs.disk.probe import DiskState
+from dfs.health.facts import OF_A_START, Facts
+from dfs.health.layout import Disk, Member, Starter, host_of
+from dfs.health.outages import NOT_SERVED, problem_of, root_cause
+from dfs.health.survival import awaited, lost_files
+from dfs.health.words import HOUR, count, joined, listed, rounded, sentence_of, too_few_answer, trash_warning
 from dfs.protocol.messages import Alarm, Remedy, TrashCause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState

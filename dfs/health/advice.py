@@ -17,15 +17,15 @@ from posixpath import dirname
 
 from attrs import evolve
 
-from dfs.client.health import commands
-from dfs.client.health.answer import Advice, Capacity, Problem
-from dfs.client.health.capacity import fitting, machine_sizes, small_machines, tables_length
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
-from dfs.client.health.mirror_targets import address_of
-from dfs.client.health.words import count, joined, listed, scheme_name, sentence_of
-from dfs.client.results import MirrorStatus
 from dfs.disk.probe import DiskState
+from dfs.health import commands
+from dfs.health.answer import Advice, Capacity, Problem
+from dfs.health.capacity import fitting, machine_sizes, small_machines, tables_length
+from dfs.health.facts import Facts
+from dfs.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
+from dfs.health.mirror_status import MirrorStatus
+from dfs.health.mirror_targets import address_of
+from dfs.health.words import count, joined, listed, scheme_name, sentence_of
 from dfs.protocol.messages.mirrors import ALL_BUCKETS
 from dfs.protocol.messages.nodes import RepairObstacle
 from dfs.protocol.messages.safety import ProblemKind, nothing_mounted

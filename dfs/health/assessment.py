@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.client.health import advice
-from dfs.client.health.answer import Health, Problem, Tone, Verdict
-from dfs.client.health.capacity import can_upload, free_space
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import Layout
-from dfs.client.health.outages import NOT_SERVED, problem_of, root_cause
-from dfs.client.health.problems import problems
-from dfs.client.health.survival import can_read, survival
-from dfs.client.health.verdict import STILL_STORED, further_advice, verdict
-from dfs.client.health.words import joined
+from dfs.health import advice
+from dfs.health.answer import Health, Problem, Tone, Verdict
+from dfs.health.capacity import can_upload, free_space
+from dfs.health.facts import Facts
+from dfs.health.layout import Layout
+from dfs.health.outages import NOT_SERVED, problem_of, root_cause
+from dfs.health.problems import problems
+from dfs.health.survival import can_read, survival
+from dfs.health.verdict import STILL_STORED, further_advice, verdict
+from dfs.health.words import joined
 from dfs.protocol.messages import ProblemKind, ServeOutage
 from dfs.protocol.values import NodeState
 

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from statistics import linear_regression
 from typing import Literal
 
-from dfs.client.health.answer import Capacity
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import Disk, Layout
-from dfs.client.health.words import joined, rounded
+from dfs.health.answer import Capacity
+from dfs.health.facts import Facts
+from dfs.health.layout import Disk, Layout
+from dfs.health.words import joined, rounded
 from dfs.protocol.messages import ProblemKind, SpaceSample
 from dfs.protocol.redundancy import (
     NO_LESS,

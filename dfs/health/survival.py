@@ -9,12 +9,12 @@ from itertools import accumulate
 from operator import and_
 from typing import Literal
 
-from dfs.client.health import advice
-from dfs.client.health.answer import Losses, Survival
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import Disk, Layout, Member, Starter
-from dfs.client.health.sites import site_sentence, site_survival
-from dfs.client.health.words import NUMBERS, count, joined, listed, spelled
+from dfs.health import advice
+from dfs.health.answer import Losses, Survival
+from dfs.health.facts import Facts
+from dfs.health.layout import Disk, Layout, Member, Starter
+from dfs.health.sites import site_sentence, site_survival
+from dfs.health.words import NUMBERS, count, joined, listed, spelled
 from dfs.protocol.messages import LostFiles
 from dfs.protocol.redundancy import Scheme, drives_survived, machines_survived
 from dfs.protocol.values import NodeState

@@ -11,10 +11,10 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Iterable, Sequence
 
-from dfs.client.health import commands
-from dfs.client.health.advice import HANDS_OFF, MOUNT_WRITABLE, RESTORED_THERE, bring_back, mend_start, upgrade, wait
-from dfs.client.health.answer import Advice, Problem, Tone
-from dfs.client.health.words import joined, listed, sentence_of, too_few_answer
+from dfs.health import commands
+from dfs.health.advice import HANDS_OFF, MOUNT_WRITABLE, RESTORED_THERE, bring_back, mend_start, upgrade, wait
+from dfs.health.answer import Advice, Problem, Tone
+from dfs.health.words import joined, listed, sentence_of, too_few_answer
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ProblemKind, ServeOutage
 from dfs.runtime.local_cluster import METADATA

@@ -2,9 +2,9 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health import SiteSurvival
-from dfs.client.health.assessment import assess
-from dfs.client.health.test.clusters import COPIES, SHARDS, THREE, served
+from dfs.health import SiteSurvival
+from dfs.health.assessment import assess
+from dfs.health.test.clusters import COPIES, SHARDS, THREE, served
 
 
 class SiteTests(SynchronousTestCase):

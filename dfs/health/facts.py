@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 
 from attrs import field, frozen
 
-from dfs.client.health.layout import Layout
-from dfs.client.results import MirrorStatus
+from dfs.health.layout import Layout
+from dfs.health.mirror_status import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 

@@ -5,12 +5,12 @@ from itertools import product
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health import Losses, Survival, Tone
-from dfs.client.health.assessment import assess, unreachable
-from dfs.client.health.capacity import fitting
-from dfs.client.health.survival import limits_of_promise, metadata_fate, metadata_sentence, of_scheme, promise
-from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
-from dfs.client.results import MirrorStatus
+from dfs.health import Losses, Survival, Tone
+from dfs.health.assessment import assess, unreachable
+from dfs.health.capacity import fitting
+from dfs.health.mirror_status import MirrorStatus
+from dfs.health.survival import limits_of_promise, metadata_fate, metadata_sentence, of_scheme, promise
+from dfs.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.protocol.messages import (
     Alarm,
     Backups,

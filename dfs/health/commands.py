@@ -6,9 +6,9 @@ Other commands need only the flags by which the reader found the cluster; see :m
 
 from __future__ import annotations
 
-from dfs.client.health.answer import Advice
-from dfs.client.health.layout import Disk, Layout, Member
-from dfs.client.health.words import joined
+from dfs.health.answer import Advice
+from dfs.health.layout import Disk, Layout, Member
+from dfs.health.words import joined
 from dfs.protocol.messages import ServeLine
 from dfs.runtime.container import CONTAINER, POD
 from dfs.runtime.local_cluster import is_metadata_disk

@@ -3,10 +3,10 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health.assessment import assess, unreachable
-from dfs.client.health.outages import TRANSIENT_CAUSES, problem_of
-from dfs.client.health.test.clusters import served
-from dfs.client.health.test.test_assessment import NO_LEADER, alarms
+from dfs.health.assessment import assess, unreachable
+from dfs.health.outages import TRANSIENT_CAUSES, problem_of
+from dfs.health.test.clusters import served
+from dfs.health.test.test_assessment import NO_LEADER, alarms
 from dfs.protocol import messages as m
 from dfs.protocol.messages import table
 from dfs.protocol.test.samples import samples

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from dfs.client.health import advice
-from dfs.client.health.answer import Advice, Health, Problem, Survival, Tone, Verdict
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import Disk
-from dfs.client.health.problems import CHECKING
-from dfs.client.health.survival import awaited, further, limits, stop
-from dfs.client.health.words import count, joined, listed, repair_need, rounded
 from dfs.disk.probe import DiskState
+from dfs.health import advice
+from dfs.health.answer import Advice, Health, Problem, Survival, Tone, Verdict
+from dfs.health.facts import Facts
+from dfs.health.layout import Disk
+from dfs.health.problems import CHECKING
+from dfs.health.survival import awaited, further, limits, stop
+from dfs.health.words import count, joined, listed, repair_need, rounded
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.messages import RepairObstacle
 from dfs.protocol.values import NodeState

@@ -4,9 +4,9 @@ from collections import Counter
 
 from attrs import evolve
 
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.disk.probe import DiskState
+from dfs.health.facts import Facts
+from dfs.health.layout import Disk, Layout, Member, Starter
 from dfs.metaserver.tables.census import FailureDomains, margin
 from dfs.protocol.messages import Census, Redundancy, Safety, TrashState
 from dfs.protocol.redundancy import Scheme

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
-from dfs.client.health.layout import Disk, Layout
-from dfs.client.health.words import joined
-from dfs.client.results import MirrorStatus
+from dfs.health.layout import Disk, Layout
+from dfs.health.mirror_status import MirrorStatus
+from dfs.health.words import joined
 from dfs.protocol.messages import Backups, Census, ProblemKind, Redundancy, SpaceUse, TrashState, Unprotected
 from dfs.protocol.redundancy import Scheme
 

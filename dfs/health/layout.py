@@ -13,9 +13,9 @@ from functools import cached_property
 
 from attrs import evolve, frozen
 
-from dfs.client.health.words import in_order, listed
 from dfs.disk.probe import DiskState
 from dfs.disk.watermarks import Fullness
+from dfs.health.words import in_order, listed
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, DiskLabel, MemberInfo, MetaMember, Status, drive_of
 from dfs.protocol.messages.health import DiskStats
 from dfs.protocol.values import NodeState

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection
 
-from dfs.client.health.answer import SiteSurvival
-from dfs.client.health.facts import Facts
-from dfs.client.health.layout import Disk, Layout, Member, Starter
-from dfs.client.health.words import spelled
+from dfs.health.answer import SiteSurvival
+from dfs.health.facts import Facts
+from dfs.health.layout import Disk, Layout, Member, Starter
+from dfs.health.words import spelled
 from dfs.protocol.redundancy import Scheme, losses_survived, machines_survived
 
 
