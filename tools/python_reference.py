@@ -97,7 +97,7 @@ PLUMBING = {
     "fs.users.signing_key",
 }
 """Calls that only dfs's own gateways, servers and commands need.  The page leaves them out, and so does not promise
-them.  Earlier releases listed them, so dfs.client.test.test_public_paths pins their names and signatures."""
+them."""
 
 HEAD = """# Python reference
 

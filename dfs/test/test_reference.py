@@ -8,12 +8,8 @@ import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.test.test_public_paths import PLUMBING
 from dfs.protocol.messages.table import TABLE
 from dfs.test.pieces import ROOT
-
-NEVER_LISTED = ("mirrors.claim", "mirrors.note", "mirrors.open_target", "mirrors.report_test")
-"""Calls that only dfs itself makes.  No reference has promised them, so their signatures are not pinned."""
 
 
 class ReferenceTests(SynchronousTestCase):
@@ -45,10 +41,10 @@ class ReferenceTests(SynchronousTestCase):
         self.assertEqual(tool["PAGE"].read_text(encoding="utf-8").splitlines(), tool["page"]().splitlines())
 
     def test_python_reference_says_what_is_public(self) -> None:
-        """Twenty common calls come first, no call comes twice, and just the pinned plumbing is left out."""
+        """Twenty common calls come first, no call comes twice, and just the plumbing is left out."""
         tool = runpy.run_path(str(ROOT / "tools" / "python_reference.py"))
         listed = re.findall(r"^### (.*)", tool["page"](), re.MULTILINE)
         declared = {name for _, _, entries in tool["call_sections"]() for name in entries}
         self.assertEqual(listed[:20], list(tool["COMMON"]))
         self.assertEqual(len(listed), len(set(listed)))
-        self.assertEqual(declared - set(listed), {f"fs.{path}" for path in (*PLUMBING, *NEVER_LISTED)})
+        self.assertEqual(declared - set(listed), tool["PLUMBING"])

@@ -10,7 +10,3 @@
   (:mod:`~dfs.client.context.local_files`), or from the server that answers first
   (:mod:`~dfs.client.download.replicas`, :mod:`~dfs.client.download.receive`).
 """
-
-from dfs.client.results import DownloadResult
-
-__all__ = ["DownloadResult"]

@@ -12,7 +12,3 @@
 - :mod:`~dfs.client.upload.known_hash`: a chunk whose SHA-256 was computed before;
 - :mod:`~dfs.client.upload.servers`: which servers failed the upload, or are far from it.
 """
-
-from dfs.client.results import UploadResult
-
-__all__ = ["UploadResult"]

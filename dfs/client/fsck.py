@@ -1,5 +1,0 @@
-"""The path of these classes in version 0.1, for programs that import them from here."""
-
-from dfs.client.admin.fsck import Report
-
-__all__ = ["Report"]

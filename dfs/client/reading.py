@@ -1,5 +1,0 @@
-"""The path of these classes in version 0.1, for programs that import them from here."""
-
-from dfs.client.remote_file import RemoteFile
-
-__all__ = ["RemoteFile"]
