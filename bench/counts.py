@@ -34,7 +34,7 @@ from typing import Any, TypeVar
 from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults
 
-from dfs.client.many import Ended, Pair
+from dfs.client.many_files.many import Ended, Pair
 from dfs.runtime.periodic import Ticker
 from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, ClusterSettings, SimulatedCluster
 from dfs.simulation.runs.run import prepare

@@ -11,11 +11,14 @@ from typing import Any, get_type_hints
 
 import attrs
 
-from dfs.client import aio, api, blocking, errors, history, many, mirrors, results
-from dfs.client.output_file import OutputFile
+from dfs.client import aio, api, blocking, errors, results
+from dfs.client.backup import mirrors
+from dfs.client.many_files import many
+from dfs.client.past import history
 from dfs.client.progress import Progress
-from dfs.client.reactor_thread import Calls
 from dfs.client.remote_file import RemoteFile
+from dfs.client.threaded.output_file import OutputFile
+from dfs.client.threaded.reactor_thread import Calls
 from dfs.client.watch import FileEvent
 from dfs.protocol import messages as m
 from dfs.protocol.messages import FileInfo, Source

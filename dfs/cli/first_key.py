@@ -17,10 +17,10 @@ from attrs import field, frozen
 from dfs.cli import minio_environment as minio
 from dfs.cli.errors import UsageError
 from dfs.client.api import Client, connect
-from dfs.client.cors import OPEN_CORS, CorsRule, with_cors
 from dfs.client.errors import BadRequest, DFSError, FileExists
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
-from dfs.client.s3_metadata import DROPS_SLASHES
+from dfs.client.s3_formats.cors import OPEN_CORS, CorsRule, with_cors
+from dfs.client.s3_formats.s3_metadata import DROPS_SLASHES
 from dfs.codec.text import pasted, text_of
 from dfs.protocol.errors import Advice, Unavailable
 from dfs.protocol.messages import ChosenKey, NotifyTarget, Right

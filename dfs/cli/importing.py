@@ -1,4 +1,4 @@
-"""`dfs import`: its flags, and what it prints.  dfs.client.sync.importing does the work."""
+"""`dfs import`: its flags, and what it prints.  dfs.client.importing does the work."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from dfs.cli.files.tally import DELETED
 from dfs.cli.output import Bar, print_json
 from dfs.cli.sync import Printer, transfer_options
 from dfs.client.api import Client
+from dfs.client.importing.abandon import abandon_move
+from dfs.client.importing.options import ImportObserver, ImportOptions
+from dfs.client.importing.run import run_import
 from dfs.client.results import ImportResult, Mismatch
-from dfs.client.sync.importing.abandon import abandon_move
-from dfs.client.sync.importing.options import ImportObserver, ImportOptions
-from dfs.client.sync.importing.run import run_import
 from dfs.health.words import count, listed
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime

@@ -15,13 +15,13 @@ from dfs.cli.files.tally import DELETED, Tally, at_once
 from dfs.cli.output import Bar, count, print_error, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
-from dfs.client.many import Ended
+from dfs.client.many_files.many import Ended
+from dfs.client.many_files.walk import Skipped
 from dfs.client.progress import Progress
 from dfs.client.results import Mismatch
 from dfs.client.sync import sides
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import FAR_AT_ONCE, SyncOptions, TransferOptions
-from dfs.client.walk import Skipped
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import CHUNK_SIZE, PARALLEL, PATIENCE, REPLICATION
 from dfs.runtime.settings import Settings

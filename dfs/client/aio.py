@@ -11,8 +11,8 @@
         async with await fs.open("reports/data.csv") as file:
             head = await file.read(100)
 
-The work is done on a thread of its own (:mod:`dfs.client.reactor_thread`), so a busy event loop does not slow it down.
-Cancelling a task gives up what it waits for there too.
+The work is done on a thread of its own (:mod:`dfs.client.threaded.reactor_thread`), so a busy event loop does not slow
+it down. Cancelling a task gives up what it waits for there too.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
 from twisted.internet.defer import Deferred
 
 from dfs.client import api
-from dfs.client.history import view_of
-from dfs.client.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread
+from dfs.client.past.history import view_of
 from dfs.client.results import DownloadResult
+from dfs.client.threaded.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.values import When

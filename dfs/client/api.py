@@ -22,10 +22,10 @@ from weakref import WeakKeyDictionary
 
 from attrs import evolve
 
+from dfs.client.backup.mirrors import Mirrors
 from dfs.client.base import BaseClient, ClientOptions, default_state_folder, find_meta, make_context
 from dfs.client.context import UPLOAD_MEMORY
-from dfs.client.many import OnFileDone
-from dfs.client.mirrors import Mirrors
+from dfs.client.many_files.many import OnFileDone
 from dfs.client.names import check_name
 from dfs.client.progress import Observer
 from dfs.client.results import ImportResult, Mismatch, SyncResult
@@ -46,7 +46,7 @@ _upload_memory: WeakKeyDictionary[Any, ByteSemaphore] = WeakKeyDictionary()
 class Client(BaseClient):
     """A connection to one cluster.  Use :func:`connect`.  Most calls are in :class:`dfs.client.base.BaseClient`."""
 
-    # The calls import dfs.client.sync when they run, so that programs that do not sync start sooner.
+    # The calls import the copying when they run, so that programs that do not sync start sooner.
 
     async def sync(
         self,
@@ -111,7 +111,7 @@ class Client(BaseClient):
 
         :raises Incomplete: something failed, or the comparison at the end found differences.
         """
-        from dfs.client.sync import calls
+        from dfs.client.importing import calls
 
         transfer = calls.transfer_options(
             self._context, parallel, checksum=checksum, profile=profile, ignore_etags=ignore_etags

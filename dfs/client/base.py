@@ -1,6 +1,6 @@
 """The calls of the Python API on one cluster, and how a client is made.
 
-:mod:`dfs.client.sync` is built on these calls.  :mod:`dfs.client.api` joins both in the class that programs use.
+Sync, backup and import are built on these calls.  :mod:`dfs.client.api` joins them all in the class that programs use.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from attrs import evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client import logins
-from dfs.client.admin.backup import MetadataBackups
 from dfs.client.admin.check import Finding
 from dfs.client.admin.fsck import Report, check_files
 from dfs.client.admin.members import Membership
-from dfs.client.admin.mirrors import MirrorRecords
+from dfs.client.admin.metadata_backup import MetadataBackups
+from dfs.client.admin.mirror_records import MirrorRecords
 from dfs.client.admin.monitor import Monitor
 from dfs.client.admin.nodes import Operator
 from dfs.client.admin.notify import Notify
@@ -39,20 +39,20 @@ from dfs.client.download.chunk_map import ChunkMap, is_composed, retry_if_replac
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
 from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder, Folders, matching, one_level
-from dfs.client.history import History, view_of
-from dfs.client.multipart import Multipart, condition
+from dfs.client.many_files.trees import Trees
 from dfs.client.names import check_name, check_parallel
+from dfs.client.parts.multipart import Multipart, condition
+from dfs.client.parts.recipes import RecipeQueue
+from dfs.client.past.history import History, view_of
+from dfs.client.past.versions import Versions
 from dfs.client.progress import Meter, Observer
-from dfs.client.recipes import RecipeQueue
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.transfer import open_small
-from dfs.client.trees import Trees
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
 from dfs.client.upload.upload import show_digest
 from dfs.client.upload_route import Uploadable, check_source, upload_any
-from dfs.client.versions import Versions
 from dfs.client.watch import FileEvent, batches
 from dfs.disk.interfaces import IDisk, IMachine
 from dfs.disk.real import RealDisk

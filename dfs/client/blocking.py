@@ -10,7 +10,7 @@
         table = pandas.read_csv(fs.open("reports/data.csv"))
 
 A client may be used by several threads, in the children of a fork, and beside asyncio or a running reactor.  Clients
-and open files can be pickled: whoever gets them connects anew.  See :mod:`dfs.client.reactor_thread`.
+and open files can be pickled: whoever gets them connects anew.  See :mod:`dfs.client.threaded.reactor_thread`.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
 from twisted.internet.defer import Deferred
 
 from dfs.client import api
-from dfs.client.history import view_of
 from dfs.client.names import check_name
-from dfs.client.output_file import OutputFile
-from dfs.client.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread, wait
+from dfs.client.past.history import view_of
+from dfs.client.threaded.output_file import OutputFile
+from dfs.client.threaded.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread, wait
 from dfs.client.watch import FileEvent
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment

@@ -16,9 +16,9 @@ from attrs import frozen
 from twisted.internet.task import deferLater
 
 from dfs.client.context import Context
-from dfs.client.cors import CorsRule, cors_of, with_cors
 from dfs.client.names import check_name
-from dfs.client.s3_metadata import DROPS_SLASHES, MAX_BUCKET_TAGS, tags_of, with_tags
+from dfs.client.s3_formats.cors import CorsRule, cors_of, with_cors
+from dfs.client.s3_formats.s3_metadata import DROPS_SLASHES, MAX_BUCKET_TAGS, tags_of, with_tags
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, FolderNotEmpty, Forbidden, PermissionDenied, PreconditionFailed
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage

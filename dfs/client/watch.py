@@ -8,7 +8,7 @@ from typing import Any
 from attrs import frozen
 
 from dfs.client.folders import under
-from dfs.client.history import History
+from dfs.client.past.history import History
 from dfs.protocol.errors import BadRequest, HistoryGone
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Cause, ChangeKind, ChangePage

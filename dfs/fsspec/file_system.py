@@ -32,10 +32,10 @@ from fsspec.utils import isfilelike
 from dfs.client import api, blocking
 from dfs.client.errors import BadTime, DFSError, FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, is_pattern, under
-from dfs.client.history import Past
-from dfs.client.output_file import PIECE_LENGTH, OutputFile
+from dfs.client.past.history import Past
+from dfs.client.past.times import FORMS, parse_time
 from dfs.client.remote_file import RemoteFile
-from dfs.client.times import FORMS, parse_time
+from dfs.client.threaded.output_file import PIECE_LENGTH, OutputFile
 from dfs.client.upload.sources import properties_of
 from dfs.disk.real import RealDisk
 from dfs.fsspec.block_file import BlockFile

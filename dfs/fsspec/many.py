@@ -12,11 +12,11 @@ from typing import Any
 
 from dfs.client import api, blocking
 from dfs.client.errors import FileNotFound
-from dfs.client.in_flight import MAX_BYTES, Budget, Window
-from dfs.client.many import Ended, Pair
+from dfs.client.many_files.in_flight import MAX_BYTES, Budget, Window
+from dfs.client.many_files.many import Ended, Pair
+from dfs.client.many_files.trees import PARALLEL_FILES
 from dfs.client.progress import Observer, Progress
-from dfs.client.reactor_thread import reactor_thread
-from dfs.client.trees import PARALLEL_FILES
+from dfs.client.threaded.reactor_thread import reactor_thread
 
 
 def observer_of(callback: Any) -> Observer:

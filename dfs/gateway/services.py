@@ -9,7 +9,7 @@ from twisted.logger import Logger
 
 from dfs.client import outage_file
 from dfs.client.api import Client, ClientOptions, connect, move_meta, use_disk_keys
-from dfs.client.recipes import close_queues
+from dfs.client.parts.recipes import close_queues
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys

@@ -28,12 +28,12 @@ from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.background.leadership import Leadership
 from dfs.metaserver.cluster.alarms import Alarms
-from dfs.metaserver.cluster.backup_log import BackupLog
 from dfs.metaserver.cluster.clock import MAX_LAG_MS, Timekeeper
 from dfs.metaserver.cluster.descent import Descent
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities, founding_of, members
 from dfs.metaserver.cluster.members import Members
+from dfs.metaserver.cluster.metadata_backup_log import BackupLog
 from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.cluster.own_tables import OwnTables
 from dfs.metaserver.cluster.peers import Peers

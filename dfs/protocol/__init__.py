@@ -22,7 +22,7 @@ Each imports only those below it.  Beside these layers are::
 
     blocks         cutting a chunk's bytes into checksummed blocks
     digests        the hashes of chunks, shards and inventories
-    backup_file    the file format of a backup of the metadata
+    metadata_backup_file  the file format of a backup of the metadata
     lineage        whether one state of the metadata descends from another
     tally          counts of what the changes in a lineage have done
     messages_*     the import paths of version 0.1

@@ -33,7 +33,7 @@ frozen values; the other modules observe those values, and act on the result.
     metadata_disk     `--metadata` and `--witness`: a disk with a member and no chunks
     labels            the reports that describe the disks to the cluster
     index_memory      the memory that the stored pieces need, and the warning before it runs out (pure)
-    backups           has the metadata backed up when that is due
+    metadata_backups  has the metadata backed up when that is due
     mirrors           the mirrors that this machine runs, and its tests of their targets
     stopwatches       for how long a condition has held (pure)
 

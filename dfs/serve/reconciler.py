@@ -28,7 +28,6 @@ from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.timeout import deadline
 from dfs.serve import labels
 from dfs.serve.actions import Actor
-from dfs.serve.backups import BackupSchedule
 from dfs.serve.cluster_status import ClusterStatus, status_of
 from dfs.serve.forks import fork_evidence, set_aside
 from dfs.serve.forks.branch_tracker import BranchTracker
@@ -37,6 +36,7 @@ from dfs.serve.index_memory import IndexMemory
 from dfs.serve.machine import Machine
 from dfs.serve.member_addresses import hint_from_leader, locate
 from dfs.serve.members import DiskView, MemberView
+from dfs.serve.metadata_backups import BackupSchedule
 from dfs.serve.metadata_disk import MetadataDisks, why_no_vote
 from dfs.serve.plan import (
     AbsentDisk,

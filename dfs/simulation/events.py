@@ -23,7 +23,7 @@ from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.client.events.documents import Document
 from dfs.client.events.sender import Posted, Sender
-from dfs.client.s3_metadata import with_tags
+from dfs.client.s3_formats.s3_metadata import with_tags
 from dfs.protocol.messages import PollNotifications
 from dfs.runtime.concurrency import pause
 from dfs.simulation.checks.logs import LogCheck

@@ -6,7 +6,8 @@ import random
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client import Properties, Source, multipart
+from dfs.client import Properties, Source
+from dfs.client.parts import multipart
 from dfs.kv.interfaces import prefix_end
 from dfs.metaserver.apply.files import extents
 from dfs.metaserver.tables.multipart import next_recipe

@@ -12,7 +12,7 @@ from dfs.cli.output import print_json, printable
 from dfs.client.admin.audit import Gap, GapKind, names_of
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
-from dfs.client.times import parse_time
+from dfs.client.past.times import parse_time
 
 INCOMPLETE = 5
 

@@ -10,7 +10,7 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.output import print_json, printable, table
 from dfs.client.api import Client
-from dfs.client.cors import OPEN_CORS, BadCorsRule, allowing
+from dfs.client.s3_formats.cors import OPEN_CORS, BadCorsRule, allowing
 
 
 async def cors(client: Client, options: argparse.Namespace) -> int:

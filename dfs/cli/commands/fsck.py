@@ -22,8 +22,8 @@ from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.health import Advice
 from dfs.health.advice import restore_lost
-from dfs.protocol.messages.backups import BACKUP_NAME
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.metadata_backups import BACKUP_NAME
 from dfs.protocol.messages.mirrors import ALL_BUCKETS
 from dfs.runtime.units import format_size
 

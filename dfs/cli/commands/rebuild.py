@@ -16,9 +16,9 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.connect import cluster_folder, cluster_key, is_served_disk, meta_addresses, open_client, read_cluster_file
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, printable
-from dfs.client.admin.rebuild import Rebuild, Report
-from dfs.client.admin.rebuild import Settings as Wanted
-from dfs.client.admin.recovery import Finding, Verdict
+from dfs.client.rebuild.rebuild import Rebuild, Report
+from dfs.client.rebuild.rebuild import Settings as Wanted
+from dfs.client.rebuild.recovery import Finding, Verdict
 from dfs.protocol.security.logins import admin_login
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import Runtime

@@ -15,7 +15,7 @@ from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
 from dfs.cli.output import count, print_json, printable, show_time, table
 from dfs.client import logins, outage_file
-from dfs.client.admin.mirrors import unprotected_document
+from dfs.client.admin.mirror_records import unprotected_document
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import best_view, disk_state, look
 from dfs.client.errors import Unavailable

@@ -38,7 +38,7 @@ from dfs.client.api import Client
 from dfs.client.download.download import DOWNLOAD_PARALLEL
 from dfs.client.errors import FileNotFound, OutputExists
 from dfs.client.folders import under
-from dfs.client.walk import local_kind
+from dfs.client.many_files.walk import local_kind
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.memory import keep_freed_memory
 from dfs.runtime.options import PARALLEL

@@ -18,7 +18,7 @@ from dfs.cli.files.tally import Tally
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, fixed_part, is_marker, is_pattern, under
-from dfs.client.walk import Skipped
+from dfs.client.many_files.walk import Skipped
 from dfs.protocol.messages import FileInfo
 
 

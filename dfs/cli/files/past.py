@@ -18,7 +18,7 @@ from dfs.cli.output import print_error, printable
 from dfs.client.api import Client
 from dfs.client.errors import BadTime, DFSError, HistoryGone, PermissionDenied
 from dfs.client.folders import fixed_part, is_pattern, under
-from dfs.client.times import show_time
+from dfs.client.past.times import show_time
 from dfs.health.words import trash_warning
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment

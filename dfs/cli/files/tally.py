@@ -12,8 +12,8 @@ from collections.abc import Awaitable
 
 from dfs.cli.output import Bar, count, print_error, print_json, printable
 from dfs.client.errors import BadName, ClusterFull, DFSError, FileExists, LocalFileError, Unavailable
-from dfs.client.many import Ended
-from dfs.client.walk import Skipped
+from dfs.client.many_files.many import Ended
+from dfs.client.many_files.walk import Skipped
 from dfs.runtime.options import PARALLEL
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
@@ -59,7 +59,7 @@ class Tally:
         self._began = time.monotonic()
 
     def ended(self, end: Ended) -> None:
-        """Count one file that is done, was skipped or has failed.  See dfs.client.many.OnFileDone."""
+        """Count one file that is done, was skipped or has failed.  See dfs.client.many_files.many.OnFileDone."""
         if end.error is not None:
             self.failed(end.name, end.error)
             return

@@ -23,9 +23,9 @@ from dfs.cli.output import Bar, count, print_error, print_json, printable, speed
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, LocalFileError
 from dfs.client.folders import under
-from dfs.client.many import Pair
+from dfs.client.many_files.many import Pair
+from dfs.client.many_files.walk import Skipped, Walk, local_kind, mounts_of
 from dfs.client.upload.begin import REPLACE
-from dfs.client.walk import Skipped, Walk, local_kind, mounts_of
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.memory import keep_freed_memory
 from dfs.runtime.options import CHUNK_SIZE, PARALLEL, REPLICATION

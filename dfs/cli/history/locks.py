@@ -17,7 +17,7 @@ from dfs.cli.output import printable
 from dfs.client.admin.users import require_actions
 from dfs.client.api import Client
 from dfs.client.folders import under
-from dfs.client.history import milliseconds
+from dfs.client.past.history import milliseconds
 from dfs.protocol import messages as m
 from dfs.protocol.messages.folders import Locking, top_folder
 from dfs.protocol.messages.history import Retention

@@ -15,8 +15,8 @@ from dfs.cli.output import show_time as utc_time
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
 from dfs.client.folders import under
-from dfs.client.history import milliseconds
-from dfs.client.times import parse_time, show_time
+from dfs.client.past.history import milliseconds
+from dfs.client.past.times import parse_time, show_time
 from dfs.protocol.messages.folders import FolderInfo, HistorySettings, PastUsage, top_folder
 from dfs.protocol.messages.history import Retention
 from dfs.protocol.values import LAST_DATE_MS, Lock, LockMode

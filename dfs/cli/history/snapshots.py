@@ -17,8 +17,8 @@ from dfs.cli.output import print_json, printable, table
 from dfs.cli.output import show_time as utc_time
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
-from dfs.client.history import erases_left_snapshots, milliseconds
-from dfs.client.times import show_time
+from dfs.client.past.history import erases_left_snapshots, milliseconds
+from dfs.client.past.times import show_time
 from dfs.protocol.messages.folders import FolderInfo, HistorySettings, Schedule
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.values import Lock

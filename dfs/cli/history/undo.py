@@ -21,8 +21,8 @@ from dfs.cli.output import Bar, count, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileNotFound
 from dfs.client.folders import is_pattern, under
-from dfs.client.times import show_time
-from dfs.client.undo import Difference, DifferenceKind, Differences
+from dfs.client.past.times import show_time
+from dfs.client.past.undo import Difference, DifferenceKind, Differences
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.runtime.interfaces import Runtime

@@ -16,8 +16,8 @@ from dfs.cli.output import show_time as utc_time
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
 from dfs.client.folders import under
-from dfs.client.history import KeptVersion
-from dfs.client.times import show_time
+from dfs.client.past.history import KeptVersion
+from dfs.client.past.times import show_time
 from dfs.protocol.messages.folders import Versioning, top_folder
 from dfs.runtime.units import format_size
 

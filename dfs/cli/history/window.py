@@ -20,7 +20,7 @@ from dfs.cli.output import count, printable, table
 from dfs.cli.output import show_time as utc_time
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
-from dfs.client.times import show_time
+from dfs.client.past.times import show_time
 from dfs.protocol.messages import FolderInfo, HistorySettings, Right
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size

@@ -1,4 +1,4 @@
-"""`dfs mirror`: its actions, their flags, and what they print.  dfs.client.sync.mirror does the work.
+"""`dfs mirror`: its actions, their flags, and what they print.  dfs.client.backup does the work.
 
 actions    the table of the actions
 records    add, list, remove, confirm and exempt

@@ -17,14 +17,14 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.sync import Printer, service_flags, transfer_options
 from dfs.client import logins
 from dfs.client.api import Client
-from dfs.client.folders import under
-from dfs.client.sync.mirror.options import (
+from dfs.client.backup.options import (
     MIRROR_NAME,
     Setup,
     check_location,
     check_logins,
     prefix_of,
 )
+from dfs.client.folders import under
 from dfs.client.sync.options import SCHEME, ServiceKeys
 from dfs.codec.text import pasted
 from dfs.runtime.interfaces import Runtime

@@ -18,17 +18,17 @@ from dfs.cli.mirror.clusters import AGAIN, check_sides, name_flag, parse_place, 
 from dfs.cli.mirror.targets import parse_bucket, parse_rate
 from dfs.cli.output import Bar, count, show_time
 from dfs.cli.sync import Printer
-from dfs.client.admin.mirror_targets import MIN_KEEP
-from dfs.client.errors import DFSError
-from dfs.client.results import Mismatch, RoundResult
-from dfs.client.sync.mirror import check as checking
-from dfs.client.sync.mirror import prune as pruning
-from dfs.client.sync.mirror.leftovers import PRUNE_HINT
-from dfs.client.sync.mirror.options import (
+from dfs.client.backup import check as checking
+from dfs.client.backup import prune as pruning
+from dfs.client.backup.options import (
     MirrorOptions,
     is_directory,
 )
-from dfs.client.sync.mirror.stored import run_mirror
+from dfs.client.backup.rounds.leftovers import PRUNE_HINT
+from dfs.client.backup.stored import run_mirror
+from dfs.client.backup.stored_targets import MIN_KEEP
+from dfs.client.errors import DFSError
+from dfs.client.results import Mismatch, RoundResult
 from dfs.client.sync.options import S3, SCHEME
 from dfs.health.words import without_figures
 from dfs.runtime.interfaces import Runtime

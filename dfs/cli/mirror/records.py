@@ -18,9 +18,9 @@ from dfs.cli.mirror.clusters import name_flag, read_secret
 from dfs.cli.mirror.key_file import make_key_file, read_key
 from dfs.cli.mirror.targets import check_buckets, given_flags, parse_bucket, target_flags, target_of
 from dfs.cli.output import count, print_json, printable
-from dfs.client.admin.mirror_targets import Target
-from dfs.client.admin.mirrors import ALARM_AFTER
+from dfs.client.admin.mirror_records import ALARM_AFTER
 from dfs.client.api import Client
+from dfs.client.backup.stored_targets import Target
 from dfs.client.errors import BadRequest, FileExists, FileNotFound, Forbidden
 from dfs.health.words import shell_word
 from dfs.protocol.errors import UnknownRequest, VersionMismatch

@@ -32,15 +32,15 @@ from dfs.cli.mirror.records import check_scope
 from dfs.cli.output import Bar, count, print_json, printable, show_time
 from dfs.cli.sync import Printer
 from dfs.client.api import Client
-from dfs.client.sync.mirror import recover
-from dfs.client.sync.mirror.options import (
+from dfs.client.backup.options import (
     Setup,
     names_mirror,
     prefix_of,
 )
-from dfs.client.sync.mirror.restore_all import restore_all
-from dfs.client.sync.mirror.restore_lost import restore_lost
-from dfs.client.sync.mirror.times import copy_times
+from dfs.client.backup.restore import folder as recover
+from dfs.client.backup.restore.all_buckets import restore_all
+from dfs.client.backup.restore.lost_files import restore_lost
+from dfs.client.backup.restore.times import copy_times
 from dfs.client.sync.options import SCHEME, TransferOptions
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.runtime.interfaces import Runtime

@@ -15,8 +15,8 @@ from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import name_flag, read_secret
 from dfs.cli.output import printable
-from dfs.client.admin.mirror_targets import MIN_RATE_LIMIT, Target
 from dfs.client.api import Client
+from dfs.client.backup.stored_targets import MIN_RATE_LIMIT, Target
 from dfs.client.errors import BadRequest
 from dfs.client.sync.options import S3
 from dfs.codec.text import pasted

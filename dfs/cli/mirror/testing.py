@@ -12,9 +12,9 @@ from dfs.cli.mirror.clusters import check_reading_flags, parse_place, reading_fl
 from dfs.cli.mirror.key_file import read_key
 from dfs.cli.output import Bar, count, print_json, printable, show_time
 from dfs.cli.sync import Printer
+from dfs.client.backup.options import names_mirror
+from dfs.client.backup.restore.trial import try_restore
 from dfs.client.results import TrialResult
-from dfs.client.sync.mirror.options import names_mirror
-from dfs.client.sync.mirror.trial import try_restore
 from dfs.protocol.messages import ALL_BUCKETS
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings

@@ -13,8 +13,8 @@ from dfs.cli.serve.key_file import InheritedFile
 from dfs.client import logins
 from dfs.client.api import connect
 from dfs.client.errors import DFSError, LocalFileError, Unavailable
+from dfs.client.importing.transient import note_transient
 from dfs.client.logins import Login
-from dfs.client.sync.importing.transient import note_transient
 from dfs.health import Health
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.security.logins import FIRST_USER_KEY

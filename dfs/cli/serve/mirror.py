@@ -18,9 +18,9 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror.clusters import setup_of
 from dfs.cli.mirror.copying import Journal, mirror_options, parse_run
 from dfs.cli.output import Bar, printable
+from dfs.client.backup.stored import run_mirror, run_test
 from dfs.client.errors import DFSError
 from dfs.client.logins import Login
-from dfs.client.sync.mirror.stored import run_mirror, run_test
 from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.serve.mirrors import STORED, TEST

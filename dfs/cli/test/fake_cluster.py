@@ -21,10 +21,10 @@ from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.errors import FileExists, FileNotFound
 from dfs.client.folders import Folder, matching, one_level
-from dfs.client.many import Ended
+from dfs.client.many_files.many import Ended
+from dfs.client.many_files.trees import Trees, relative_path
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.test.fake_listing import page_of
-from dfs.client.trees import Trees, relative_path
 from dfs.protocol import messages as m
 from dfs.protocol.errors import DFSError
 from dfs.protocol.redundancy import Scheme

@@ -18,7 +18,7 @@ from dfs.cli.output import Bar
 from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import status
-from dfs.client.trees import Trees
+from dfs.client.many_files.trees import Trees
 from dfs.metaserver.tables import history
 from dfs.protocol.errors import FileExists
 from dfs.protocol.messages import Right

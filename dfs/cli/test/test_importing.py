@@ -1,4 +1,4 @@
-"""`dfs import --abandon`, on a simulated cluster.  dfs.client.sync.importing.test has the imports themselves."""
+"""`dfs import --abandon`, on a simulated cluster.  dfs.client.importing.test has the imports themselves."""
 
 import json
 

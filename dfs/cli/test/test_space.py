@@ -8,10 +8,10 @@ from twisted.internet.defer import fail
 
 from dfs.cli.test import test_history
 from dfs.client.errors import ClusterFull, FileTooLarge
-from dfs.client.many import Pair
+from dfs.client.many_files.many import Pair
+from dfs.client.past.versions import Versions
 from dfs.client.upload import begin
 from dfs.client.upload.sources import FileBody
-from dfs.client.versions import Versions
 from dfs.disk.watermarks import MIB, watermarks_of
 from dfs.metaserver.requests import full_disks, space_use
 from dfs.protocol.levels import LEVEL

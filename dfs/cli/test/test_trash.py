@@ -5,7 +5,7 @@ import json
 from attrs import evolve
 
 from dfs.cli.test import test_history
-from dfs.client import undo
+from dfs.client.past import undo
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.background import housekeeping
 from dfs.metaserver.leader import trash

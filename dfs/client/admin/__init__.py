@@ -1,10 +1,9 @@
-"""The administrative calls of the client: status, nodes, members, users, keys, fsck, backups and rebuilds.
+"""The administrative calls of the client: status, nodes, members, users, keys, and fsck.
 
 - :mod:`~dfs.client.admin.status`: how the cluster stands, also without a leader;
   :mod:`~dfs.client.admin.monitor` adds every server's counters, :mod:`~dfs.client.admin.prometheus` writes them;
 - :mod:`~dfs.client.admin.notify`: the targets that are notified of problems and of bucket events;
-- :mod:`~dfs.client.admin.mirrors`: which mirrors there are, and how far each is;
-  :mod:`~dfs.client.admin.mirror_targets`: tests and stores their targets;
+- :mod:`~dfs.client.admin.mirror_records`: which mirrors there are, and how far each is;
 - :mod:`~dfs.client.admin.nodes`: chunk servers and their states, rebalancing, events;
 - :mod:`~dfs.client.admin.members`: who belongs to the metadata cluster;
   :mod:`~dfs.client.admin.invitations`: how a machine joins;
@@ -14,9 +13,6 @@
 - :mod:`~dfs.client.admin.keys`: the rotation of the cluster's key;
 - :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`; and
   :mod:`~dfs.client.admin.whatif`: what a loss would cost.  Both read the :mod:`~dfs.client.admin.survey`;
-- :mod:`~dfs.client.admin.backup`: the metadata as a hidden file on the chunk servers, which
-  :mod:`~dfs.client.admin.backup_check` compares with the state hash, and :mod:`~dfs.client.admin.backup_search` finds;
-- :mod:`~dfs.client.admin.rebuild`: the files that chunk servers hold and the metadata lacks.  It reads the
-  :mod:`~dfs.client.admin.replica_lists` where the :mod:`~dfs.client.admin.comparison` shows a need, and keeps them in a
-  :mod:`~dfs.client.admin.catalog`; :mod:`~dfs.client.admin.recovery` and :mod:`~dfs.client.admin.compositions` decide.
+- :mod:`~dfs.client.admin.metadata_backup`: the metadata as a hidden file on the chunk servers, which
+  :mod:`~dfs.client.admin.metadata_backup_check` compares with the state hash.
 """

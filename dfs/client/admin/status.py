@@ -17,7 +17,7 @@ from attrs import asdict, evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client import logins
-from dfs.client.admin.mirrors import status_of
+from dfs.client.admin.mirror_records import status_of
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
 from dfs.health.advice import START_SERVE

@@ -7,7 +7,7 @@ from typing import Any
 from urllib.parse import quote_plus
 
 from dfs.client.event_rules import name_of
-from dfs.client.s3_metadata import DEFAULT_TYPE, META, RESERVED
+from dfs.client.s3_formats.s3_metadata import DEFAULT_TYPE, META, RESERVED
 from dfs.client.watch import FileEvent
 from dfs.protocol.messages.history import ChangeKind
 

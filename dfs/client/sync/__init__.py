@@ -27,8 +27,7 @@ objects          an object's headers as a file's properties, and back
 layout           where a mirror's files lie in a bucket: under their paths, or under aliases
 aliases          the name of an object whose path a service cannot hold
 identity         the ETag, checksum and time of upload that a restore gives back to a file
-directory/       a folder of this machine, such as a USB disk, that answers the calls of a bucket
-mirror/          asynchronous replication of buckets to another cluster or service: backups
-importing/       migration of versions, settings and users from another S3 service
-calls            ``fs.sync``, ``fs.import_from`` and the calls of ``fs.mirrors`` that copy
+calls            implements ``fs.sync``
+
+dfs.client.backup and dfs.client.importing copy by these routes too.
 """

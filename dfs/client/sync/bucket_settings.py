@@ -17,10 +17,10 @@ from typing import Annotated, Any
 
 from attrs import evolve, frozen
 
-from dfs.client import cors
-from dfs.client import s3_metadata as metadata
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest
+from dfs.client.s3_formats import cors
+from dfs.client.s3_formats import s3_metadata as metadata
 from dfs.codec.fields import U64, AtMost
 from dfs.protocol import messages as m
 from dfs.protocol.messages.events import MAX_EVENT_RULES

@@ -14,7 +14,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, Unavailable
 from dfs.client.remote_file import RemoteFile
-from dfs.client.s3_metadata import properties_of
+from dfs.client.s3_formats.s3_metadata import properties_of
 from dfs.client.sync import objects
 from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.identity import UploadTimes

@@ -18,10 +18,10 @@ from attrs import define, evolve, frozen
 from dfs.client.base import BaseClient
 from dfs.client.download.download import is_partial
 from dfs.client.errors import BadName, DFSError, LocalFileError
+from dfs.client.many_files.walk import Skipped, owner_of
 from dfs.client.names import check_name
 from dfs.client.sync.exclude import Excludes
 from dfs.client.upload.sources import known_properties
-from dfs.client.walk import Skipped, owner_of
 from dfs.disk.real import PERMISSIONS
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, Properties

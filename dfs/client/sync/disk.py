@@ -14,7 +14,7 @@ from attrs import evolve, frozen
 
 from dfs.client.download.download import is_partial, partial_path, restore_properties
 from dfs.client.errors import LocalFileError
-from dfs.client.many import OnFileDone, Pair
+from dfs.client.many_files.many import OnFileDone, Pair
 from dfs.client.progress import Observer
 from dfs.client.sync.compare import GROUP_AND_OTHER_BITS, Change, Level, local_level, stored_level
 from dfs.client.sync.route import Route

@@ -34,7 +34,7 @@ from itertools import pairwise
 from attrs import frozen
 
 from dfs.client.errors import ChunkUnreadable
-from dfs.client.s3_metadata import DEFAULT_TYPE, META
+from dfs.client.s3_formats.s3_metadata import DEFAULT_TYPE, META
 from dfs.client.sync import objects
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.security import age

@@ -14,7 +14,7 @@ from attrs import frozen
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest
-from dfs.client.s3_metadata import GUESS_TYPE, etag_of, etag_of_digest, guesses_type, properties_of
+from dfs.client.s3_formats.s3_metadata import GUESS_TYPE, etag_of, etag_of_digest, guesses_type, properties_of
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import CHECKSUM, ETAG, LAST_DATE_MS, Properties, Provenance, check_properties, file_digest
 from dfs.runtime.locks import Lock

@@ -24,10 +24,10 @@ from urllib.parse import parse_qsl, quote, urlencode
 
 from attrs import evolve, frozen
 
-from dfs.client import s3_metadata as metadata
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import BadRequest
-from dfs.client.s3_metadata import GUESS_TYPE, KEPT, META, etag_of, properties_of
+from dfs.client.s3_formats import s3_metadata as metadata
+from dfs.client.s3_formats.s3_metadata import GUESS_TYPE, KEPT, META, etag_of, properties_of
 from dfs.client.sync.compare import Entry
 from dfs.client.sync.identity import Identity, if_it_fits, likely_upload_ms
 from dfs.protocol.messages import FileInfo

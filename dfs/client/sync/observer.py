@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from dfs.client.errors import DFSError
-from dfs.client.many import Ended
+from dfs.client.many_files.many import Ended
+from dfs.client.many_files.walk import Skipped
 from dfs.client.progress import Progress
 from dfs.client.results import Mismatch, RoundResult
-from dfs.client.walk import Skipped
 
 
 class SyncObserver:

@@ -13,7 +13,7 @@ from attrs import Factory, define, field, frozen
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import ClusterFull, DFSError, Unavailable
-from dfs.client.many import Ended, OnFileDone
+from dfs.client.many_files.many import Ended, OnFileDone
 from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync.compare import Change, Entry

@@ -17,14 +17,14 @@ from typing import TypeVar
 from attrs import evolve
 
 from dfs.client.errors import DFSError, LocalFileError, Unavailable
-from dfs.client.many import Ended
+from dfs.client.many_files.many import Ended
+from dfs.client.many_files.walk import Skipped
 from dfs.client.progress import Progress
 from dfs.client.results import Mismatch
 from dfs.client.sync.compare import Change, Comparison, Step, Swap
 from dfs.client.sync.disk import DiskRoute, ToDisk
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.route import Route
-from dfs.client.walk import Skipped
 from dfs.runtime.concurrency import gather
 
 AT_ONCE = 16  # deletions, and changes of times

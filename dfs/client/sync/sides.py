@@ -14,6 +14,7 @@ from dfs.client.admin.users import principal_of
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileExists, FileNotFound, LocalFileError, PermissionDenied, Unavailable
 from dfs.client.folders import under
+from dfs.client.many_files.walk import local_kind, mounts_of
 from dfs.client.names import check_name
 from dfs.client.sync.compare import Comparison, FlatComparison, TreeComparison, always, stored_listing
 from dfs.client.sync.disk import FromDisk, ToDisk
@@ -22,7 +23,6 @@ from dfs.client.sync.objects import came_from
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import S3, SCHEME, SyncOptions, TransferOptions
 from dfs.client.sync.run import Sync
-from dfs.client.walk import local_kind, mounts_of
 from dfs.health.words import count
 from dfs.protocol.messages import Right
 from dfs.protocol.messages.folders import top_folder

@@ -20,7 +20,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import aio, api, blocking
 from dfs.client.progress import Progress
-from dfs.client.reactor_thread import reactor_thread
+from dfs.client.threaded.reactor_thread import reactor_thread
 from dfs.protocol.errors import Cancelled, FileNotFound
 
 TEXT = b"n,m\n1,2\n"

@@ -9,13 +9,13 @@ from typing import Any
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client import in_flight
 from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, DFSError, LocalFileChanged, LocalFileError, OutputExists
 from dfs.client.folders import under
-from dfs.client.many import Ended, Pair
+from dfs.client.many_files import in_flight
+from dfs.client.many_files.many import Ended, Pair
+from dfs.client.many_files.trees import relative_path
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
-from dfs.client.trees import relative_path
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileExists, FileNotFound, Unavailable
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import api, blocking
 from dfs.client.errors import FileNotStored
-from dfs.client.output_file import MAX_QUEUED_PIECES, PIECE_LENGTH, OutputFile
+from dfs.client.threaded.output_file import MAX_QUEUED_PIECES, PIECE_LENGTH, OutputFile
 from dfs.protocol.errors import FileExists
 
 

@@ -6,7 +6,7 @@ import os
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.many import Ended
+from dfs.client.many_files.many import Ended
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
 from dfs.disk.real import RealDisk
 

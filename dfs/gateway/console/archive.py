@@ -25,7 +25,7 @@ from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.folders import is_marker
 from dfs.client.remote_file import RemoteFile
-from dfs.client.s3_metadata import properties_of
+from dfs.client.s3_formats.s3_metadata import properties_of
 from dfs.codec.record import record
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, selection

@@ -7,9 +7,9 @@ from posixpath import splitext
 
 from attrs import Factory, define
 
-from dfs.client import s3_metadata as metadata
 from dfs.client.api import Client
-from dfs.client.history import KeptVersion
+from dfs.client.past.history import KeptVersion
+from dfs.client.s3_formats import s3_metadata as metadata
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.console.files import media_type

@@ -10,12 +10,12 @@ from contextlib import suppress
 from functools import partial
 from urllib.parse import quote
 
-from dfs.client import s3_metadata as metadata
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.names import is_bucket_name
 from dfs.client.remote_file import RemoteFile
+from dfs.client.s3_formats import s3_metadata as metadata
 from dfs.gateway.console import past
 from dfs.gateway.console.access import MAX_BUCKETS
 from dfs.gateway.console.call import Call, Document, argument, endpoint, versions_in

@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileExists, FileNotFound, HistoryGone, PreconditionFailed
-from dfs.client.undo import Difference
+from dfs.client.past.undo import Difference
 from dfs.gateway.console.call import Call, Document, argument, message_of, selection
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Right, Snapshot

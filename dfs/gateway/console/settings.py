@@ -13,7 +13,6 @@ from contextlib import suppress
 from attrs import asdict, evolve
 
 from dfs.client.admin.users import parse_rule, principal_of, require_actions, right_names
-from dfs.client.cors import allowing, cors_of, origins_of
 from dfs.client.errors import PermissionDenied
 from dfs.client.event_rules import events_from_words, words_of
 from dfs.client.expiry import (
@@ -25,7 +24,8 @@ from dfs.client.expiry import (
     with_rule_changed,
     without_expiry,
 )
-from dfs.client.history import erases_left_snapshots, milliseconds
+from dfs.client.past.history import erases_left_snapshots, milliseconds
+from dfs.client.s3_formats.cors import allowing, cors_of, origins_of
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError

@@ -18,7 +18,7 @@ from attrs import define
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound, PermissionDenied
-from dfs.client.undo import Difference
+from dfs.client.past.undo import Difference
 from dfs.codec.record import record
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, versions_in

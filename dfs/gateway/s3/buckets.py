@@ -8,7 +8,7 @@ from contextlib import suppress
 from dfs.client.admin.users import require_actions
 from dfs.client.api import Client
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
-from dfs.client.s3_metadata import LOCATION, MAX_BUCKET_TAGS, OWNERSHIP, with_tags
+from dfs.client.s3_formats.s3_metadata import LOCATION, MAX_BUCKET_TAGS, OWNERSHIP, with_tags
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import locks
 from dfs.gateway.s3.auth.signature import REGION

@@ -13,7 +13,7 @@ from attrs import evolve
 
 from dfs.client.api import Client
 from dfs.client.expiry import with_ids
-from dfs.client.s3_metadata import DROPS_SLASHES, properties_of
+from dfs.client.s3_formats.s3_metadata import DROPS_SLASHES, properties_of
 from dfs.codec.record import record
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums, documents

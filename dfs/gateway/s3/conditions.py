@@ -6,7 +6,7 @@ import re
 from email.utils import mktime_tz, parsedate_tz
 
 from dfs.client.api import Client
-from dfs.client.s3_metadata import etag_of
+from dfs.client.s3_formats.s3_metadata import etag_of
 from dfs.codec.record import record
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.protocol.errors import FileNotFound

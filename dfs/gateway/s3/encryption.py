@@ -7,7 +7,7 @@ asks for encryption is refused.  Keys of customers and of KMS are never supporte
 
 from __future__ import annotations
 
-from dfs.client.s3_metadata import DEFAULT_ENCRYPTION, checked
+from dfs.client.s3_formats.s3_metadata import DEFAULT_ENCRYPTION, checked
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer

@@ -5,10 +5,10 @@ SDKs repeat a request after 500 and 503, so whatever would fail again has anothe
 
 from __future__ import annotations
 
-from dfs.client.cors import BadCorsRule
 from dfs.client.iam.document import BadPolicy, PolicyTooLarge, UnsupportedPolicy
-from dfs.client.lifecycle import BadRuleValue, MalformedRule, UnsupportedRule
-from dfs.client.s3_metadata import BadTags, MetadataTooLarge, ReservedKey
+from dfs.client.s3_formats.cors import BadCorsRule
+from dfs.client.s3_formats.lifecycle import BadRuleValue, MalformedRule, UnsupportedRule
+from dfs.client.s3_formats.s3_metadata import BadTags, MetadataTooLarge, ReservedKey
 from dfs.protocol import errors as dfs
 
 STATUS = {

@@ -1,4 +1,4 @@
-"""Lifecycle rules: the rules of expiry that `dfs expire` sets too.  dfs.client.lifecycle reads them."""
+"""Lifecycle rules: the rules of expiry that `dfs expire` sets too.  dfs.client.s3_formats.lifecycle reads them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import quote
 
 from dfs.client.expiry import first_to_expire, with_ids
-from dfs.client.lifecycle import ABORT, DAY_MS, KEPT, LARGER, MARKERS, OLDER, SMALLER, rule_from_xml
+from dfs.client.s3_formats.lifecycle import ABORT, DAY_MS, KEPT, LARGER, MARKERS, OLDER, SMALLER, rule_from_xml
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer

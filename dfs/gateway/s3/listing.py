@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from dfs.client.admin.users import principal_of
-from dfs.client.s3_metadata import KEPT, META, etag_of, properties_of, tags_of, to_headers
+from dfs.client.s3_formats.s3_metadata import KEPT, META, etag_of, properties_of, tags_of, to_headers
 from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Response
 from dfs.gateway.s3.auth.actions import may_see_tags, tagged

@@ -13,7 +13,7 @@ from xml.etree.ElementTree import Element
 
 from attrs import evolve
 
-from dfs.client import s3_metadata as metadata
+from dfs.client.s3_formats import s3_metadata as metadata
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import checksums, conditions, lifecycle, locks, versions
 from dfs.gateway.s3.call import Call

@@ -7,7 +7,7 @@ from __future__ import annotations
 from xml.etree.ElementTree import Element
 
 from dfs.client.iam.public import BLOCKS, exact_public, render_policy
-from dfs.client.s3_metadata import OWNERSHIP
+from dfs.client.s3_formats.s3_metadata import OWNERSHIP
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element

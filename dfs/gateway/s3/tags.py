@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from xml.etree.ElementTree import Element
 
-from dfs.client.s3_metadata import MAX_BUCKET_TAGS, MAX_TAGS, properties_of, tags_of, with_tags
+from dfs.client.s3_formats.s3_metadata import MAX_BUCKET_TAGS, MAX_TAGS, properties_of, tags_of, with_tags
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer

@@ -12,7 +12,7 @@ from urllib.parse import quote
 from attrs import evolve
 
 from dfs.client.names import is_bucket_name
-from dfs.client.s3_metadata import WEBSITE_ERROR, WEBSITE_INDEX, checked
+from dfs.client.s3_formats.s3_metadata import WEBSITE_ERROR, WEBSITE_INDEX, checked
 from dfs.gateway import facts
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3.call import Buckets, Call

@@ -25,7 +25,7 @@ with atheris.instrument_imports() if __name__ == "__main__" else nullcontext():
     from dfs.client.iam.fields import Fields
     from dfs.client.iam.policies import exact_policy, nearest_policy, policy_text
     from dfs.client.iam.public import nearest_public, render_policy
-    from dfs.client.sync.importing.iam_export import FILES, read_export
+    from dfs.client.importing.iam_export import FILES, read_export
     from dfs.gateway.minio.sealing import Seal
     from dfs.metaserver.tables.principals import with_policies
     from dfs.protocol.rights.statements import check_limits

@@ -14,7 +14,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client import lifecycle as client_lifecycle
+from dfs.client.s3_formats import lifecycle as client_lifecycle
 from dfs.gateway import services
 from dfs.gateway.console.routes import API
 from dfs.gateway.s3 import lifecycle

@@ -1,8 +1,8 @@
 """The CORS rules and tags of a bucket, through Python, the console and S3."""
 
 from dfs.client import OPEN_CORS, CorsRule
-from dfs.client.cors import allowing
 from dfs.client.errors import BadRequest, FileNotFound
+from dfs.client.s3_formats.cors import allowing
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.protocol.messages import Right, Rule
 

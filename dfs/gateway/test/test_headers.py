@@ -13,7 +13,7 @@ from botocore.auth import SigV4Auth
 from twisted.trial.unittest import SynchronousTestCase
 
 import dfs
-from dfs.client import s3_metadata as metadata
+from dfs.client.s3_formats import s3_metadata as metadata
 from dfs.gateway.http import parse_query
 from dfs.gateway.s3 import api, headers
 from dfs.gateway.s3.operations import OPERATIONS

@@ -3,8 +3,8 @@
 import json
 from copy import deepcopy
 
-from dfs.client.s3_metadata import with_tags
-from dfs.client.sync.importing.users import UsersReport, import_users
+from dfs.client.importing.users import UsersReport, import_users
+from dfs.client.s3_formats.s3_metadata import with_tags
 from dfs.gateway.minio.api import MAX_BODY, PREFIX
 from dfs.gateway.test.attempts import allowed, policy, statement
 from dfs.gateway.test.fuzz_iam import EXPORT, KEY, archive_of

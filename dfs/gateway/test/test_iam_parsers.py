@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.iam.document import ARN
 from dfs.client.iam.policies import exact_policy, nearest_policy, policy_text
 from dfs.client.iam.public import nearest_public
-from dfs.client.sync.importing.iam_export import MAX_MEMBER, read_export
+from dfs.client.importing.iam_export import MAX_MEMBER, read_export
 from dfs.gateway.minio.sealing import FRAGMENT, HEAD, TAG, Seal
 from dfs.gateway.test import fuzz_iam
 from dfs.gateway.test.attempts import policy, statement

@@ -3,7 +3,7 @@
 import os
 from itertools import pairwise
 
-from dfs.client import lifecycle as client_lifecycle
+from dfs.client.s3_formats import lifecycle as client_lifecycle
 from dfs.gateway.s3 import lifecycle
 from dfs.gateway.test.model import KEYS, PREFIXES, Sequence
 from dfs.gateway.test.simulated import GatewayCase

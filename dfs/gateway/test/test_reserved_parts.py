@@ -9,7 +9,7 @@ from twisted.internet.error import ConnectionLost
 from twisted.python.failure import Failure
 
 from dfs.client.context.policies import POLICY_TTL
-from dfs.client.recipes import ROUND_INTERVAL
+from dfs.client.parts.recipes import ROUND_INTERVAL
 from dfs.client.small.long_part import ARRIVAL_TIMEOUT
 from dfs.client.upload import upload
 from dfs.gateway.test.simulated import BOX, GatewayCase

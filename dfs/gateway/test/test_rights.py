@@ -12,7 +12,7 @@ from twisted.internet.address import IPv4Address
 from dfs.client.admin.users import SIGNING_KEY_LIFE, parse_policy
 from dfs.client.api import connect
 from dfs.client.errors import FileGone
-from dfs.client.s3_metadata import with_tags
+from dfs.client.s3_formats.s3_metadata import with_tags
 from dfs.gateway import refusals
 from dfs.gateway.minio.api import PREFIX
 from dfs.gateway.minio.sealing import Seal

@@ -11,7 +11,7 @@
     feature_level.py     which commands all members understand
     state_check.py       whether all members have the same tables
     disk_space.py        whether the members have free space, and this one's reserve; ballast.py: a part of that
-    backup_log.py        how much log this member keeps for the sake of the newest backup
+    metadata_backup_log.py  how much log this member keeps for the sake of the newest backup
     store_growth.py      converts this member's tables when they outgrow semidbm
     own_disk.py          whether this member's disk works
     reluctance.py        a member that had better not lead hands the leadership on

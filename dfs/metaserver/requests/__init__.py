@@ -31,7 +31,7 @@ The features that are built on it::
     safety.py           what the files survive; the labels of disks
     metrics.py          monitoring: counters, gateways, the overview of the console
     notify.py           targets of notifications, and the gateway that sends them
-    backups.py          operators: backups of the metadata
+    metadata_backups.py  operators: backups of the metadata
     forks.py            the lineage, evidence of a fork, and the end of a fork
     machines.py         invitations, and the certificate authority
     sign_on.py          temporary keys, and OpenID Connect providers

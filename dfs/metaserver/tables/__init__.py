@@ -36,5 +36,5 @@
     transaction   typed reading and writing for the rules of dfs.metaserver.apply
     raft_snapshot the whole as a stream, and its replacement
     scrub         the comparison of all records with their hash, while they change
-    backups       which backups of the whole there are, and when the next is due
+    metadata_backups  which backups of the whole there are, and when the next is due
 """

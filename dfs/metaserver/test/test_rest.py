@@ -11,9 +11,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.background import walk
 from dfs.metaserver.cluster.own_tables import USUAL_PERIOD, scrub_period
 from dfs.metaserver.healing import sweeps
-from dfs.metaserver.requests import backups as backup_requests
-from dfs.metaserver.requests.backups import BackupRequests
-from dfs.metaserver.tables import backups, queries
+from dfs.metaserver.requests import metadata_backups as backup_requests
+from dfs.metaserver.requests.metadata_backups import BackupRequests
+from dfs.metaserver.tables import metadata_backups, queries
 from dfs.metaserver.test.test_walks import WalkCase
 from dfs.protocol import messages as m
 from dfs.protocol.levels import LEVEL
@@ -70,7 +70,7 @@ class LeaderTests(WalkCase):
 
     def test_backup_that_makes_progress(self):
         """The time for which a backup is due stands still while the tables are read, and counts if that stops."""
-        self.patch(backups, "HOUR_MS", 1)
+        self.patch(metadata_backups, "HOUR_MS", 1)
         self.patch(backup_requests, "STALLED_AFTER", 3.0)
         self.patch(m, "TABLES_PIECE", 10)
         self.cluster.store("file")
@@ -100,7 +100,7 @@ class LeaderTests(WalkCase):
         leader = self.leader
         requests = BackupRequests(leader.services, lambda: leader, lambda: (0, 0))
         newest = leader.services.machine.head.index
-        self.patch(backups, "newest_index", lambda store: newest)
+        self.patch(metadata_backups, "newest_index", lambda store: newest)
 
         def state_after_a_while():
             for seconds in (0.0, 2.0):

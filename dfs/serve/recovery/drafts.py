@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from dfs.client.admin.backup_search import BackupSearch, FoundBackup
-from dfs.client.admin.rebuild import NO_FORKS
+from dfs.client.rebuild.metadata_backup_search import BackupSearch, FoundBackup
+from dfs.client.rebuild.rebuild import NO_FORKS
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
@@ -22,9 +22,9 @@ from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.metaserver.config import open_tables
 from dfs.metaserver.lineage_file import MemberLineage, read_member
 from dfs.metaserver.restored_folder import RestoredFolder, newest_file_id
-from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
 from dfs.protocol.lineage import Lineage, have_parted, parting
 from dfs.protocol.messages import EndForks
+from dfs.protocol.metadata_backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
 from dfs.protocol.security.ring import Ring
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.interfaces import ISnapshotSink

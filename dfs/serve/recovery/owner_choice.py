@@ -10,11 +10,11 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 
-from dfs.client.admin.rebuild import Rebuild, Report, Settings
-from dfs.client.admin.recovery import Verdict
-from dfs.client.admin.replica_lists import ReplicaLists
 from dfs.client.api import connect
 from dfs.client.errors import DFSError
+from dfs.client.rebuild.rebuild import Rebuild, Report, Settings
+from dfs.client.rebuild.recovery import Verdict
+from dfs.client.rebuild.replica_lists import ReplicaLists
 from dfs.protocol.lineage import contains
 from dfs.protocol.messages import EndForks, Fork, LineageReport, NodeInfo
 from dfs.protocol.messages.forks import MAX_FORKS

@@ -21,13 +21,13 @@ from posixpath import dirname
 
 from attrs import asdict, evolve, frozen
 
-from dfs.client.admin.backup_search import BackupSearch
-from dfs.client.admin.comparison import RecordedFile
-from dfs.client.admin.rebuild import NO_FORKS, Rebuild, Settings
-from dfs.client.admin.recovery import Finding, Verdict
-from dfs.client.admin.replica_lists import ProgressLog, ReplicaLists
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
+from dfs.client.rebuild.comparison import RecordedFile
+from dfs.client.rebuild.metadata_backup_search import BackupSearch
+from dfs.client.rebuild.rebuild import NO_FORKS, Rebuild, Settings
+from dfs.client.rebuild.recovery import Finding, Verdict
+from dfs.client.rebuild.replica_lists import ProgressLog, ReplicaLists
 from dfs.codec.compile import Codec
 from dfs.disk.errors import DiskError
 from dfs.kv.errors import StoreError

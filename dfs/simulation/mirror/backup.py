@@ -7,9 +7,9 @@ from __future__ import annotations
 from contextlib import nullcontext
 
 from dfs.client.api import Client
-from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
-from dfs.client.sync.mirror.recover import promote, restore
-from dfs.client.sync.mirror.state import STATE, decode
+from dfs.client.backup.options import POLL_INTERVAL, Setup
+from dfs.client.backup.restore.folder import promote, restore
+from dfs.client.backup.target.state import STATE, decode
 from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Moment, Schedule
 from dfs.protocol.messages.mirrors import RESTORED

@@ -12,12 +12,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
+from dfs.client.backup.options import POLL_INTERVAL, Setup
+from dfs.client.backup.prune import prune
+from dfs.client.backup.restore.all_buckets import restore_all
+from dfs.client.backup.target.catalog import path_of
 from dfs.client.errors import PermissionDenied
 from dfs.client.sync.bucket_settings import Stored
-from dfs.client.sync.mirror.catalog import path_of
-from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
-from dfs.client.sync.mirror.prune import prune
-from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Right
 from dfs.protocol.security.backup_keys import BackupKey

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.client.s3_metadata import properties_of
-from dfs.client.sync.mirror import sample
-from dfs.client.sync.mirror.check import check
+from dfs.client.backup.check import check
+from dfs.client.backup.target import sample
+from dfs.client.s3_formats.s3_metadata import properties_of
 from dfs.client.sync.options import SCHEME
 from dfs.metaserver.tables import mirrors
 from dfs.protocol.messages import ProblemKind

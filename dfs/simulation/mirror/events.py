@@ -10,9 +10,9 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from dfs.client.backup.options import POLL_INTERVAL
+from dfs.client.backup.rounds.rounds import MASS_DELETE
 from dfs.client.errors import BadRequest, PreconditionFailed
-from dfs.client.sync.mirror.options import POLL_INTERVAL
-from dfs.client.sync.mirror.rounds import MASS_DELETE
 from dfs.simulation.mirror.folder import Folder, paths_of
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, Sites
 from dfs.simulation.world.dice import Dice

@@ -8,7 +8,7 @@ from typing import Any
 from attrs import frozen
 
 from dfs.client.api import Client
-from dfs.client.sync.mirror.state import OWN_FILES
+from dfs.client.backup.target.state import OWN_FILES
 from dfs.runtime.concurrency import gather
 from dfs.simulation.mirror.sites import FOLDER, Sites
 

@@ -11,9 +11,9 @@ from typing import Any
 from attrs import evolve
 from twisted.internet.defer import Deferred
 
+from dfs.client.backup.options import POLL_INTERVAL
+from dfs.client.backup.rounds.rounds import MASS_DELETE
 from dfs.client.errors import DFSError
-from dfs.client.sync.mirror.options import POLL_INTERVAL
-from dfs.client.sync.mirror.rounds import MASS_DELETE
 from dfs.runtime.concurrency import gather
 from dfs.runtime.errors import CommandFailed
 from dfs.simulation.checks.logs import LogCheck

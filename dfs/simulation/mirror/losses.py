@@ -5,11 +5,11 @@ from __future__ import annotations
 from contextlib import nullcontext
 
 from dfs.client.api import Client
+from dfs.client.backup.options import Setup
+from dfs.client.backup.restore.folder import restore
+from dfs.client.backup.restore.lost_files import restore_lost
 from dfs.client.download.chunk_map import ChunkMap
 from dfs.client.errors import ChunkUnreadable
-from dfs.client.sync.mirror.options import Setup
-from dfs.client.sync.mirror.recover import restore
-from dfs.client.sync.mirror.restore_lost import restore_lost
 from dfs.client.sync.options import SCHEME
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.cluster.replica_view import ReplicaView

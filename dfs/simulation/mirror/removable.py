@@ -9,14 +9,14 @@ from typing import Any
 
 from attrs import evolve
 
-from dfs.client.admin.mirror_targets import FOLDER_ALARM_AFTER
 from dfs.client.api import Client
-from dfs.client.sync.mirror.check import check
-from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
-from dfs.client.sync.mirror.probe import probe
-from dfs.client.sync.mirror.restore_all import restore_all
+from dfs.client.backup.check import check
+from dfs.client.backup.options import POLL_INTERVAL, Setup
+from dfs.client.backup.probe import probe
+from dfs.client.backup.restore.all_buckets import restore_all
+from dfs.client.backup.stored_targets import FOLDER_ALARM_AFTER
+from dfs.client.past.times import show_time
 from dfs.client.sync.options import TransferOptions
-from dfs.client.times import show_time
 from dfs.health.mirror_status import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey

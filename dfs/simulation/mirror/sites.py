@@ -10,10 +10,10 @@ from typing import Any
 from attrs import evolve
 from twisted.internet.defer import Deferred
 
-from dfs.client.admin.mirrors import ALARM_AFTER
+from dfs.client.admin.mirror_records import ALARM_AFTER
 from dfs.client.api import Client, ClientOptions, connect
-from dfs.client.sync.mirror.options import POLL_INTERVAL, MirrorOptions, Setup
-from dfs.client.sync.mirror.stored import run_mirror
+from dfs.client.backup.options import POLL_INTERVAL, MirrorOptions, Setup
+from dfs.client.backup.stored import run_mirror
 from dfs.client.sync.options import SCHEME, TransferOptions
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.security.logins import Login

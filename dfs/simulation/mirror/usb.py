@@ -8,7 +8,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from dfs.client.sync.directory.drives import Held
+from dfs.client.backup.disk.drives import Held
 from dfs.disk.errors import DiskError
 from dfs.disk.file_systems import Mount, is_within
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk

@@ -8,9 +8,9 @@ from functools import lru_cache, partial
 from attrs import evolve
 
 from dfs.client.admin.check import Finding
-from dfs.client.admin.recovery import Finding as RebuildFinding
-from dfs.client.admin.recovery import Verdict
 from dfs.client.errors import BadRequest, ChunkUnreadable
+from dfs.client.rebuild.recovery import Finding as RebuildFinding
+from dfs.client.rebuild.recovery import Verdict
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import conversions
 from dfs.protocol.messages import NodeChange, RebalanceAction

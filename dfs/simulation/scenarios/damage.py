@@ -5,7 +5,7 @@ S09, S10, S11, S30).
 from __future__ import annotations
 
 from dfs.client.errors import DFSError, FileExists
-from dfs.client.many import Ended, Pair
+from dfs.client.many_files.many import Ended, Pair
 from dfs.protocol.values import NodeState
 from dfs.raft.storage.log_format import SECTOR
 from dfs.simulation.cluster.cluster import DATA, LOCAL, ClusterSettings

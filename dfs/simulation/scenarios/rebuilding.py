@@ -9,9 +9,9 @@ from functools import partial
 from attrs import evolve
 
 from dfs.client import Properties, Source
-from dfs.client.admin.rebuild import Rebuild, Report, Settings
-from dfs.client.admin.recovery import Finding, Verdict
 from dfs.client.errors import Forbidden, PreconditionFailed, Unavailable
+from dfs.client.rebuild.rebuild import Rebuild, Report, Settings
+from dfs.client.rebuild.recovery import Finding, Verdict
 from dfs.client.upload.begin import LateProperties, UploadOptions
 from dfs.client.upload_route import upload_any
 from dfs.protocol.messages import GetRecipe, ProblemKind, Recipe

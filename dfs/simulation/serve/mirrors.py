@@ -4,7 +4,7 @@ it over from a dead one (doc/adr/mirror.md).
 
 from __future__ import annotations
 
-from dfs.client.mirrors import Target
+from dfs.client.backup.mirrors import Target
 from dfs.metaserver.leader.mirror_machines import TAKEOVER_AFTER
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine

@@ -13,10 +13,10 @@ from attrs import frozen
 from twisted.internet.defer import Deferred, gatherResults
 
 from dfs.client.admin.invitations import make_invitation
-from dfs.client.admin.rebuild import Rebuild, Settings
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.errors import DFSError
 from dfs.client.logins import Login
+from dfs.client.rebuild.rebuild import Rebuild, Settings
 from dfs.health import Health
 from dfs.health.answer import Problem
 from dfs.health.assessment import unreachable

@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta
 from attrs import evolve
 
 from dfs.client import EventRule, Properties, Source
-from dfs.client.cors import OPEN_CORS, with_cors
-from dfs.client.s3_metadata import DEFAULT_ENCRYPTION, OWNERSHIP, WEBSITE_INDEX, with_tags
+from dfs.client.s3_formats.cors import OPEN_CORS, with_cors
+from dfs.client.s3_formats.s3_metadata import DEFAULT_ENCRYPTION, OWNERSHIP, WEBSITE_INDEX, with_tags
 from dfs.gateway.s3.operations import OPERATIONS, Check
 from dfs.gateway.test.attempts import LIFECYCLE, TAGS, policy, statement
 from dfs.protocol.messages import ExpiryRule, Right

@@ -10,9 +10,9 @@ from urllib.parse import urlencode
 from botocore import xform_name
 
 from dfs.client import Properties, Source
-from dfs.client.cors import OPEN_CORS, with_cors
 from dfs.client.errors import PermissionDenied
-from dfs.client.s3_metadata import WEBSITE_INDEX, with_tags
+from dfs.client.s3_formats.cors import OPEN_CORS, with_cors
+from dfs.client.s3_formats.s3_metadata import WEBSITE_INDEX, with_tags
 from dfs.gateway.test.test_links_and_forms import FORM_TYPE, form_body
 from dfs.mount.files import Files, WriteOptions
 from dfs.mount.inodes import Inodes

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from http.client import HTTPConnection
 
-from dfs.client.sync.importing.test import estate
+from dfs.client.importing.test import estate
 from dfs.client.sync.test.proxy import Proxy
 from dfs.gateway.test.clients import boto_client
 from dfs.test.functional.test_minio import KEYS, NO_MINIO, GuideCase
@@ -122,7 +122,7 @@ class ImportTests(GuideCase):
         self.serve(2, self.disks("second"))
         script = f"""if True:
             from dfs.client import blocking
-            from dfs.client.sync.importing import source
+            from dfs.client.importing import source
             source.PAGE_VERSIONS = 3
             with blocking.connect("{self.address(2)}:7001") as fs:
                 print(fs.import_from("{self.url}").updated)

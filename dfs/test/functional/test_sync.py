@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 from dfs.client.errors import LocalFileError
-from dfs.client.many import DownloadMany
+from dfs.client.many_files.many import DownloadMany
 from dfs.client.sync import disk
 from dfs.client.sync.compare import local_level
 from dfs.client.sync.disk import FromDisk

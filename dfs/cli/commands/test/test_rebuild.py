@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.commands.rebuild import chunk_addresses, closing, document, lines, summary
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
-from dfs.client.admin.rebuild import Report
-from dfs.client.admin.recovery import Finding, Verdict
+from dfs.client.rebuild.rebuild import Report
+from dfs.client.rebuild.recovery import Finding, Verdict
 from dfs.protocol.values import FileId
 
 

@@ -25,9 +25,9 @@ from dfs.cli.parse import parse
 from dfs.client.api import Client
 from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, ChunkUnreadable, FileExists, Unavailable
-from dfs.client.many import Ended
-from dfs.client.trees import Trees
-from dfs.client.walk import PAGE_SIZE, Skipped, Walk
+from dfs.client.many_files.many import Ended
+from dfs.client.many_files.trees import Trees
+from dfs.client.many_files.walk import PAGE_SIZE, Skipped, Walk
 from dfs.runtime.options import PARALLEL, SHARED
 from dfs.runtime.settings import resolve
 

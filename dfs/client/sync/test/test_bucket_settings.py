@@ -7,14 +7,14 @@ from attrs import fields, has
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.test.test_named_commands import faults_of
-from dfs.client import s3_metadata as metadata
-from dfs.client.cors import OPEN_CORS
+from dfs.client.backup.source.settings import apply_settings
+from dfs.client.backup.test.test_rounds import MirrorCase
 from dfs.client.errors import FileExists, Locked, PreconditionFailed
+from dfs.client.importing import settings as readers
+from dfs.client.s3_formats import s3_metadata as metadata
+from dfs.client.s3_formats.cors import OPEN_CORS
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync.bucket_settings import SETTINGS, Fate, Stored
-from dfs.client.sync.importing import settings as readers
-from dfs.client.sync.mirror.settings import apply_settings
-from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.codec.fields import layout_of
 from dfs.gateway.s3.operations import OPERATIONS
 from dfs.metaserver.apply import effects

@@ -9,11 +9,11 @@ from random import Random
 from attrs import evolve
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from dfs.client.backup.target import state
 from dfs.client.errors import BadRequest
 from dfs.client.sync import objects
 from dfs.client.sync.decryption import Decryption
 from dfs.client.sync.encryption import MAX_RECORD, SEALED, Encryption, Tampered, listed_size
-from dfs.client.sync.mirror import state
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.security import age
 from dfs.protocol.security.age import CHUNK, SEALED_CHUNK, USUAL_HEAD

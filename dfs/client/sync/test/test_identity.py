@@ -4,10 +4,10 @@ import hashlib
 
 from attrs import evolve
 
-from dfs.client import s3_metadata
-from dfs.client.s3_metadata import properties_of
+from dfs.client.backup.target.state import STATE, StateDamaged, decode
+from dfs.client.s3_formats import s3_metadata
+from dfs.client.s3_formats.s3_metadata import properties_of
 from dfs.client.sync import objects
-from dfs.client.sync.mirror.state import STATE, StateDamaged, decode
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON
 from dfs.client.sync.test.test_services import PART, TARGET, ServiceCase
 from dfs.protocol.values import CHECKSUM, ETAG, Properties

@@ -8,11 +8,11 @@ from attrs import evolve
 from botocore.exceptions import EndpointConnectionError
 from twisted.internet.defer import CancelledError
 
+from dfs.client.backup.rounds import giving_way
+from dfs.client.backup.target.state import STATE
 from dfs.client.errors import DFSError
 from dfs.client.sync import cluster, route, s3, sender
 from dfs.client.sync.bucket import is_note
-from dfs.client.sync.mirror import giving_way
-from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import LONG_AT_ONCE, SyncOptions, TransferOptions
 from dfs.client.sync.sides import sync

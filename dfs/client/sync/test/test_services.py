@@ -14,11 +14,11 @@ from botocore.loaders import create_loader
 from botocore.session import Session
 from twisted.internet.defer import execute
 
+from dfs.client.backup.target.state import STATE
+from dfs.client.backup.test.test_rounds import MirrorCase
 from dfs.client.errors import DFSError
-from dfs.client.s3_metadata import S3, properties_of
+from dfs.client.s3_formats.s3_metadata import S3, properties_of
 from dfs.client.sync import boto_service, bucket, objects, sender, sides
-from dfs.client.sync.mirror.state import STATE
-from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions
 from dfs.client.sync.test import services

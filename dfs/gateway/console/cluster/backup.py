@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from dfs.client.backup.mirrors import Target
 from dfs.client.errors import DFSError, PermissionDenied
-from dfs.client.mirrors import Target
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
 

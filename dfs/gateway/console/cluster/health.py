@@ -12,7 +12,7 @@ from typing import Any
 
 from attrs import asdict, evolve
 
-from dfs.client.admin.mirrors import unprotected_document
+from dfs.client.admin.mirror_records import unprotected_document
 from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client

@@ -7,7 +7,7 @@ checks each change.
 
 from __future__ import annotations
 
-from dfs.client.s3_metadata import properties_of, tags_of
+from dfs.client.s3_formats.s3_metadata import properties_of, tags_of
 from dfs.protocol.messages import Action, FileInfo
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ON_OBJECTS

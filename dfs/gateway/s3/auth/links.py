@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dfs.client.s3_metadata import KEPT, header_value
+from dfs.client.s3_formats.s3_metadata import KEPT, header_value
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums
 

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode, urlsplit, urlunsplit
 
 from attrs import evolve
 
-from dfs.client import s3_metadata as metadata
+from dfs.client.s3_formats import s3_metadata as metadata
 from dfs.codec.record import record
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3 import documents, objects, tags

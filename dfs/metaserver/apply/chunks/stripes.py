@@ -26,7 +26,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.levels import CROWDING_LEVEL
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CodedCommit, CommitOutcome, CommitOutcomes, DurableReplica
-from dfs.protocol.messages.backups import BACKUP_PART
+from dfs.protocol.messages.metadata_backups import BACKUP_PART
 from dfs.protocol.redundancy import MAX_CODED_CHUNKS, Policy, can_be_coded, follows_policy, piece_length
 
 

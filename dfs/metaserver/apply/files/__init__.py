@@ -18,5 +18,5 @@ The features that are built on it::
     subscriptions                     the rules of bucket notifications, and how far each target is
     quota settings                    what holds for a top folder
     following                         whose redundancy moved and shared bytes have
-    backups                           which backups of the metadata are kept
+    metadata_backups                  which backups of the metadata are kept
 """

@@ -48,7 +48,7 @@ from dfs.protocol.errors import (
 )
 from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.messages import AbortUpload, CommittedChunk, Done, NewUpload, Placement, Placements, UploadGranted
-from dfs.protocol.messages.backups import BACKUP_PART
+from dfs.protocol.messages.metadata_backups import BACKUP_PART
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
     ANYTHING,

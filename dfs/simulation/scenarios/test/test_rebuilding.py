@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dfs.client.admin import rebuild
+from dfs.client.rebuild import rebuild
 from dfs.simulation.scenarios.test.case import ScenarioCase
 
 

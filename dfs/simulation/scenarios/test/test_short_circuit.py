@@ -7,7 +7,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.chunkserver.short_circuit import KEEP_MAPPED
-from dfs.client.many import Pair
+from dfs.client.many_files.many import Pair
 from dfs.client.small import transfer
 from dfs.client.upload import shared
 from dfs.protocol.errors import FileExists

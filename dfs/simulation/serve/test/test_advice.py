@@ -23,7 +23,7 @@ from dfs.health.outages import problem_of
 from dfs.kv.interfaces import Batch, scan_all
 from dfs.metaserver import server as meta_server
 from dfs.metaserver.config import MetaConfig
-from dfs.metaserver.tables import backups, schema
+from dfs.metaserver.tables import metadata_backups, schema
 from dfs.protocol import messages as m
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.levels import OLDEST_LEVEL
@@ -33,8 +33,8 @@ from dfs.protocol.redundancy import Scheme
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA
 from dfs.serve import index_memory
-from dfs.serve.backups import BackupSchedule
 from dfs.serve.launching import Start
+from dfs.serve.metadata_backups import BackupSchedule
 from dfs.serve.outage_report import STUCK_AFTER
 from dfs.serve.record import Recovery
 from dfs.serve.recovery import lost_tables
@@ -475,7 +475,7 @@ class MachineTests(AdviceCase):
         """It is made by hand."""
         self.patch(BackupSchedule, "poll", lambda *_: None)
         self.patch(problems, "HOUR", 1)
-        self.patch(backups, "HOUR_MS", 1000)
+        self.patch(metadata_backups, "HOUR_MS", 1000)
         self.machine(1)
         self.assertEqual(self.type(self.shown(Kind.METADATA_BACKUP).advice[0]), 0)
         self.assert_ends()
@@ -584,7 +584,7 @@ ELSEWHERE = {
     Kind.CLONE: "dfs.metaserver.requests.test.test_registration.RegistrationTests.test_a_clone_is_refused",
     Kind.SLOW_DISK: f"{_SERVE}.test_slow_disks.SlowDiskTests.test_three_disks",
     Kind.SLOW_LINK: f"{_SCENARIOS}.S23.test_one_of_four_drips",
-    Kind.HALF_MOVED: "dfs.client.sync.importing.test.test_move.MoveTests.test_kills",
+    Kind.HALF_MOVED: "dfs.client.importing.test.test_move.MoveTests.test_kills",
     Kind.EVENTS_LOST: f"{_GATEWAY}.test_events.SendingTests.test_lost_position",
     Kind.METADATA_DISK: f"{_SCENARIOS}.S49.test_the_leaders_disk_hangs",
 }

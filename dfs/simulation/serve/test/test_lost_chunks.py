@@ -5,7 +5,7 @@ from io import BytesIO
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.reports.commit import CommitBatcher
-from dfs.client.many import Pair
+from dfs.client.many_files.many import Pair
 from dfs.client.upload.upload import Upload
 from dfs.metaserver.healing.unplaceable import Unplaceable
 from dfs.metaserver.requests import lost_chunks

@@ -6,7 +6,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.metaserver import lineage_file
-from dfs.metaserver.cluster import backup_log, disk_space
+from dfs.metaserver.cluster import disk_space, metadata_backup_log
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MAX_REPLAYS, WEEK, note_damage
 from dfs.protocol.messages import ProblemKind
@@ -345,7 +345,7 @@ class LostTablesTests(LostTablesCase):
     def test_log_is_outrun(self):
         """The log has a bound.  Beyond it nothing is changed, and the owner is told once what to type (S82)."""
         self.patch(disk_space, "MAX_BACKLOG", SEGMENT)
-        self.patch(backup_log.BackupLog, "due_length", lambda _: 1 << 30)
+        self.patch(metadata_backup_log.BackupLog, "due_length", lambda _: 1 << 30)
         nas = self.backed_up(1)
         self.damage()
         self.wait(200.0)
@@ -404,7 +404,7 @@ class LostTablesTests(LostTablesCase):
 
     def test_long_log_causes_a_backup(self):
         """It does not wait for the hour, and then the log is short again.  No further backup follows."""
-        self.patch(backup_log, "DUE_LENGTH", SEGMENT)
+        self.patch(metadata_backup_log, "DUE_LENGTH", SEGMENT)
         self.backed_up(1)
         for _ in range(3):
             self.write_segments()
@@ -415,7 +415,7 @@ class LostTablesTests(LostTablesCase):
 
     def test_three_members_keep_less(self):
         """Beyond their bound they keep nothing for a backup, so that a start stays quick.  The next one counts."""
-        self.patch(backup_log, "REPLICATED_LENGTH", 30 * SEGMENT)
+        self.patch(metadata_backup_log, "REPLICATED_LENGTH", 30 * SEGMENT)
         self.backed_up(3)
         for _ in range(4):
             self.write_segments()
@@ -537,8 +537,8 @@ class RestoredElsewhereTests(LostTablesCase, BranchCase):
 
     def keep_no_log_for_backups(self):
         self.patch(disk_space, "MAX_BACKLOG", SEGMENT)
-        self.patch(backup_log, "REPLICATED_LENGTH", SEGMENT)
-        self.patch(backup_log.BackupLog, "due_length", lambda _: 1 << 30)
+        self.patch(metadata_backup_log, "REPLICATED_LENGTH", SEGMENT)
+        self.patch(metadata_backup_log.BackupLog, "due_length", lambda _: 1 << 30)
 
     def test_original_of_a_damaged_clone(self):
         """Two machines return with just the changes that the clone's log had.  They keep them (S86)."""

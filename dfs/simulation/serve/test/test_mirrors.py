@@ -2,8 +2,8 @@
 
 from attrs import evolve
 
+from dfs.client.backup.mirrors import Target
 from dfs.client.errors import BadRequest, FileExists, PermissionDenied, PreconditionFailed
-from dfs.client.mirrors import Target
 from dfs.metaserver.leader.mirror_machines import TAKEOVER_AFTER
 from dfs.simulation.serve.mirrors import NAME, TARGET, check_one_runner, running_on, store_target
 from dfs.simulation.serve.runners import WRONG_SECRET

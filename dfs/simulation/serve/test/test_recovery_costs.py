@@ -5,7 +5,7 @@ from collections import Counter
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.files.reader import ChunkReader
-from dfs.client.admin import rebuild, replica_lists
+from dfs.client.rebuild import rebuild, replica_lists
 from dfs.protocol.values import LOST
 from dfs.runtime.concurrency import gather
 from dfs.runtime.local_cluster import METADATA

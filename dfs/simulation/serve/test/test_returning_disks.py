@@ -5,7 +5,7 @@ import sys
 from types import SimpleNamespace
 
 from dfs.cli.serve import retire
-from dfs.client.admin import rebuild
+from dfs.client.rebuild import rebuild
 from dfs.metaserver.leader.inventories import InventoryTurns
 from dfs.protocol.errors import BadRequest, Unavailable
 from dfs.protocol.lineage import Lineage, Run

@@ -1,0 +1,22 @@
+"""Backups: mirrors that copy buckets to a disk, an S3 service or another cluster, and the restores from them.
+
+A mirror works in *rounds*, each of which copies one snapshot.  The routes of dfs.client.sync move the files.
+
+rounds/         makes the backup: copies the changes, then deletes at the target or holds the deletes back
+restore/        brings files, buckets and users back, and tries whether that would work
+target/         the copy at the target: where it lies, its state, its key and its past
+source/         what a mirror reads of its own cluster besides files: settings, changes, lost files
+disk/           a folder of this machine, such as a USB disk, that answers the calls of a bucket
+
+mirrors         ``fs.mirrors``
+calls           implements those of its calls that copy
+stored_targets  those that test a target, and store it in the cluster
+options         the options, and what the caller provides: a runtime, clients, an observer
+stored          runs a mirror to its stored target, and a test for the leader
+probe           tests a target before it is stored
+check           `dfs mirror check`: compares the folder and its copy, and repairs the copy
+prune           `dfs mirror prune`: deletes the files at the target that no round will delete
+
+Between two clusters it uses only the runtime and the clients that it is given, so the simulator can run it.
+doc/adr/mirror.md has the design.  The copy of the metadata is something else: dfs.client.admin.metadata_backup.
+"""

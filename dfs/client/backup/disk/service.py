@@ -1,0 +1,314 @@
+"""A directory as a service: it runs the operations on a thread of its own, so a disk that hangs stops nothing else.
+
+The directory is held, and a writer has its lock, only while calls keep coming.  So `umount` works between rounds, and
+says that the disk is busy during one.  Each time that it is taken hold of again, its mark must be the same.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from typing import Any, TypeVar
+
+from dfs.client.backup.disk import names, volume
+from dfs.client.backup.disk.drives import Drives, rights_hint
+from dfs.client.backup.disk.operations import DAMAGED, Operations, Session, Unreadable
+from dfs.client.backup.disk.store import BAD_NAME, Batch, Store
+from dfs.client.backup.disk.uploads import Uploads
+from dfs.client.backup.disk.volume import DiskAway, Mark, Unplugged
+from dfs.client.errors import ChunkUnreadable, DFSError, Unavailable
+from dfs.client.sync.bucket import Full, Refused, Service
+from dfs.client.sync.long_files import LONG_FILE
+from dfs.client.sync.retries import RetryLimits
+from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly
+from dfs.runtime.concurrency import pause
+from dfs.runtime.errors import CommandFailed, ThreadsStopped
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.units import format_size
+
+T = TypeVar("T")
+
+LINGER = 2.0
+"""Seconds after the last call at which the directory is let go."""
+
+LOCK_PATIENCE = 10
+"""Seconds for which another writer is waited for."""
+
+HANG = 120.0
+"""Seconds without an answer after which the user is told that the disk hangs."""
+
+RESERVE = 4 << 20
+"""Bytes that files leave free for the indexes and the states."""
+
+
+class InUse(Unavailable):
+    """Another process writes to the directory."""
+
+
+class NoRoom(Unavailable, Full):
+    """The disk has no room even for a short file, so the round ends at once."""
+
+
+class DirectoryService(Service):
+    """A directory of this machine, or a path within one.  Only :func:`open_directory` makes it.
+
+    :ivar url: the top of the directory, which has the mark.
+    """
+
+    is_directory = True
+
+    def __init__(
+        self, runtime: Runtime, drives: Drives, path: str, writes: bool, keep: int | None, warn: Callable[[str], None]
+    ) -> None:
+        super().__init__(runtime.reactor, RetryLimits(0, 0), warn)
+        self.url = path
+        self.client = Operations(self._open_session)
+        self._runtime = runtime
+        self._keep = keep
+        self._executor = runtime.threads.serial_executor("backup disk")
+        self._is_open = True
+        self._calls = 0
+        self._timer: Any = None
+
+        # These belong to the thread.
+        self._drives = drives
+        self._writes = writes
+        self._mark: Mark | None = None
+        self._session: Session | None = None
+        self._holding = ExitStack()
+
+    # ---- the calls of a service
+
+    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+        self.now_ms = int(self._runtime.wall_time() * 1000)
+        with self._calling():
+            result: T = await self._executor.run(self._explained, function, *arguments)
+        return result
+
+    async def request(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Run a function.  Only another writer is waited for: the mirror tries again by itself after other errors."""
+        for _ in range(LOCK_PATIENCE):
+            with suppress(InUse):
+                return await self.run(function, *arguments)
+            await pause(self._reactor, 1.0)
+        return await self.run(function, *arguments)
+
+    async def write(self, at: Mapping[str, str], function: Callable[[], T]) -> T:
+        """Stage a change, and commit it with all that were staged meanwhile."""
+        staged: list[tuple[Store, Batch]] = []
+
+        def stage() -> T:
+            result = function()
+            store = self._open_session(True).store
+            staged.append((store, store.batch))
+            return result
+
+        with self._calling():
+            result = await self.request(stage)
+            await self.run(Store.commit, *staged[0])
+        return result
+
+    def note_age(self, at: Mapping[str, str], answer: Mapping[str, Any]) -> None:
+        """Do nothing: a disk takes two writes of one name at any pace."""
+
+    async def host_id(self, bucket: str) -> str:
+        return ""
+
+    async def identity(self, bucket: str) -> str:
+        return ""
+
+    async def check_room(self, size: int) -> None:
+        def free() -> int:
+            held = self._open_session(True).store.held
+            return held.disk.space(held.path).free
+
+        if size and size + RESERVE > await self.request(free):
+            raise self._full(size)
+
+    # ---- the calls of a directory
+
+    async def prepare(self, is_trial: bool = False) -> bool:
+        """Make the directory ready for a mirror.  Returns whether it was ready.  Raises CommandFailed.
+
+        :param is_trial: only test that this could be done.
+        """
+        mark = None if is_trial else Mark(self._runtime.entropy(8).hex(), self._keep or volume.DEFAULT_KEEP)
+        return await self.run(volume.prepare, self._drives, self.url, mark)
+
+    async def mark(self) -> Mark:
+        await self.request(self._open_session, False)
+        assert self._mark is not None
+        return self._mark
+
+    async def check_present(self) -> None:
+        """Raises DiskAway if the directory has gone.  It takes no lock, and the kernel answers without the disk."""
+        if not await self.run(volume.is_marked, self._drives, self.url):
+            raise await self.run(self._absence)
+
+    async def find_top(self) -> str:
+        """Move ``url`` up to the top of the directory that it lies in, and return the rest of the path."""
+        top = await self.run(volume.find_top, self._drives, self.url)
+        if top is None or (self._writes and top != self.url):
+            raise await self.run(self._absence)
+        rest = self.url.removeprefix(top).removeprefix("/")
+        self.url = top
+        return rest
+
+    async def end_round(self) -> None:
+        """Note for how long the past is to be kept, and remove what is older.  Only the copy's owner calls this."""
+
+        def note() -> None:
+            held = self._open_session(True).store.held
+            assert self._mark is not None
+            mark = Mark(self._mark.id or self._runtime.entropy(8).hex(), self._keep or self._mark.keep_seconds)
+            if mark != self._mark:
+                volume.write_mark(held, mark)
+                self._mark = mark
+            self._expire()
+
+        await self.request(note)
+
+    async def let_go(self) -> None:
+        """Close all that is open on the disk, unless a call is under way."""
+        if not self._calls:
+            await self._executor.run(self._end_session)
+
+    def close(self) -> None:
+        """End the thread once it has let go of the directory.  That is not waited for, because the disk may hang."""
+        self._set_timer(None)
+        self._is_open = False
+        self._let_go_later()
+        self._executor.stop()  # type: ignore[unused-awaitable]
+
+    # ---- timers
+
+    @contextmanager
+    def _calling(self) -> Iterator[None]:
+        self._calls += 1
+        if self._calls == 1 and self._is_open:
+            self._set_timer(HANG, self._warn_of_hang)
+        try:
+            yield
+        finally:
+            self._calls -= 1
+            if self._is_open:
+                self._set_timer(*((HANG, self._warn_of_hang) if self._calls else (LINGER, self._let_go_later)))
+
+    def _set_timer(self, seconds: float | None, act: Callable[[], None] | None = None) -> None:
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        self._timer = None if seconds is None else self._reactor.callLater(seconds, act)
+
+    def _warn_of_hang(self) -> None:
+        self.warn(f"the disk of {self.url} has not answered for {HANG:g} s; dfs waits for it")
+
+    def _let_go_later(self) -> None:
+        ending = self._executor.run(self._end_session)
+        ending.addErrback(lambda failure: failure.trap(ThreadsStopped))  # type: ignore[unused-awaitable]
+
+    # ---- on the thread
+
+    def _open_session(self, writes: bool) -> Session:
+        self._writes |= writes
+        if self._session is not None and self._session.store.writes == self._writes:
+            return self._session
+        self._end_session()
+
+        with ExitStack() as holding:
+            held = holding.enter_context(volume.holding(self._drives, self.url))
+            mark = volume.read_mark(held, self.url)
+            if self._mark is not None and self._mark.id not in (mark.id, ""):
+                raise Unavailable(f"{self.url} is on another disk than before", "run the same command again")
+            self._mark = mark
+            if self._writes:
+                if owner := self._drives.rightful_writer(f"{held.path}/{names.MARK}"):
+                    message = f"{self.url} belongs to {owner}, who could not read what root writes there"
+                    raise CommandFailed(message, f"run the command with `sudo -u {owner}`")
+                holding.callback(held.disk.lock(f"{held.path}/{names.LOCK}").release)
+            store = Store(held, self._runtime.wall_time, self._writes)
+            self._session = Session(store, Uploads(store))
+            self._holding = holding.pop_all()
+        if self._writes:
+            self._expire()  # first, because a full disk never gets to the end of a round
+        return self._session
+
+    def _expire(self) -> None:
+        assert self._session is not None and self._mark is not None
+        if self._mark.id:  # a damaged mark does not tell for how long the past is kept
+            self._session.store.expire(max(self._keep or 0, self._mark.keep_seconds))
+        self._session.uploads.expire(int(self._runtime.wall_time() * 10**6))
+
+    def _end_session(self, error: DiskError | None = None) -> None:
+        if self._session is not None:
+            self._session.store.abandon(error or DiskError(self.url, "it was let go during a write"))
+            self._session = None
+        with suppress(DiskError, OSError):  # the descriptors are closed all the same, and all that counts was synced
+            self._holding.close()
+
+    def _explained(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Call a function, and turn an error of the disk into one that says what to do."""
+        try:
+            return function(*arguments)
+        except DiskError as error:
+            raise self._explanation(error) from error
+
+    def _explanation(self, error: DiskError) -> DFSError:
+        if isinstance(error, DiskFull):
+            return self._full(0)
+        if isinstance(error, Locked):
+            return InUse(f"another process is writing to {self.url}", "try again when its round has ended")
+        if error.errno == errno.EFBIG:
+            return Refused(f"it is too large for the file system of {self.url}", "format the disk as ext4 or exFAT")
+        if error.errno == errno.EMLINK:
+            return Refused(error.reason, "spread the files over more folders, or back them up to an S3 service")
+        if error.errno in BAD_NAME:
+            return Refused(f"the disk does not take it: {error.reason}")
+
+        self._end_session(error)  # after a failed write, what is cached may not be on the disk
+        if isinstance(error, ReadOnly):
+            hint = rights_hint(self.url, error)
+            if error.errno != errno.EROFS:
+                hint = f"run the command as the folder's owner, or {hint}"
+            return Unavailable(f"dfs may not use {self.url}: {error.reason}", hint)
+        try:
+            with volume.holding(self._drives, self.url) as held:
+                volume.read_mark(held, self.url)
+        except (DiskError, CommandFailed) as failure:
+            if isinstance(absence := self._absence(), Unplugged) or isinstance(failure, NotFound):
+                return absence
+            message = f"the disk of {self.url} was pulled or has failed ({error.reason}); unmount it and mount it again"
+            return DiskAway(message)
+        if isinstance(error, Unreadable):
+            return ChunkUnreadable(f"the disk cannot read it: {error.reason}", DAMAGED)
+        return Unavailable(f"the disk of {self.url} has failed: {error.reason}", "check its file system with `fsck`")
+
+    def _absence(self) -> DiskAway:
+        with suppress(DiskError):
+            if self._drives.lacks_its_disk(self.url):
+                return Unplugged(f"no disk is mounted at {self.url}", "plug it in and mount it")
+        return DiskAway(f"{self.url} has no backup of dfs", "mount the disk that has it, or check the path")
+
+    def _full(self, size: int) -> Full:
+        # A mirror's report has no hint, so the message has the advice.
+        todo = f"use a larger disk, leave buckets out, or delete the oldest days in {self.url}/{names.PAST}"
+        if size > LONG_FILE:  # shorter files may still fit
+            return Full(f"the disk of {self.url} has no room for a file of {format_size(size)}; {todo}")
+        return NoRoom(f"the disk of {self.url} is full; {todo}")
+
+
+@asynccontextmanager
+async def open_directory(
+    runtime: Runtime, drives: Drives, path: str, writes: bool, keep: int | None, warn: Callable[[str], None]
+) -> AsyncIterator[DirectoryService]:
+    """Start the thread for a directory.  Nothing is read yet.
+
+    :param writes: take the lock also for reading, and so finish what a pulled disk has torn.
+    :param keep: seconds for which replaced and deleted files stay.  With None, the mark decides.
+    """
+    service = DirectoryService(runtime, drives, path, writes, keep, warn)
+    try:
+        yield service
+        await service.let_go()
+    finally:
+        service.close()

@@ -1,0 +1,371 @@
+"""Changes the files of a directory so that the disk may be pulled at any moment.
+
+A change is *staged*, and many are *committed* together, because a sync takes long on a spinning disk:
+
+1. The new file is written beside its place, under the name ``.dfs-new-TIME``.  A deletion writes an empty one.
+2. That file and its name are synced.
+3. Its line is added to the index, and synced.  From now on the change counts.
+4. The former file is moved into the past, and that is synced.
+5. The new file gets its name, and that is synced.  Only now the caller is answered.
+
+So a file ``.dfs-new-TIME`` tells that a change was torn.  With a line it is finished, and without one removed, when a
+writer next reads that directory.  A round that was cut short runs again, and so reads it.  A reader changes nothing,
+and finds the bytes wherever they are (tree.py).
+
+One process writes at a time, and one thread of it.  Everything here blocks, and raises DiskError.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing, suppress
+from typing import Any, NamedTuple
+
+from attrs import Factory, define
+
+from dfs.client.backup.disk import index, names
+from dfs.client.backup.disk.drives import Held
+from dfs.client.backup.disk.index import Version
+from dfs.client.backup.disk.tree import MAX_DEPTH, Directory, Tree, incoming_name
+from dfs.disk.errors import DiskError, DiskFull, NotFound
+from dfs.disk.interfaces import IDiskFile, ISharedSync
+
+DAY_US = 86_400 * 10**6
+MAX_PATH = 3000  # bytes of a directory's path.  The kernel takes 4096 for all of a path
+MAX_DIRECTORY_NAMES = 2_000_000  # a directory is in memory whole, with about 700 bytes for each name
+BAD_NAME = (errno.EINVAL, errno.ENAMETOOLONG, errno.EILSEQ)
+
+
+class Staged(NamedTuple):
+    """A change whose new ``file`` is written and still open.  ``details`` go into its line."""
+
+    directory: Directory
+    name: str
+    version: Version
+    details: Mapping[str, Any]
+    file: IDiskFile
+
+
+@define(eq=False)
+class Batch:
+    """The changes that are committed together, by their keys.  ``error`` is why that has failed."""
+
+    changes: dict[str, Staged] = Factory(dict)
+    error: DiskError | None = None
+
+
+class Store:
+    """The files below a held directory.
+
+    :param writes: this process has the lock.
+    :ivar batch: the changes that are staged.
+    """
+
+    def __init__(self, held: Held, wall_time: Callable[[], float], writes: bool) -> None:
+        self.held = held
+        self.writes = writes
+        self.batch = Batch()
+        self._disk = held.disk
+        self._wall_time = wall_time
+        self._last_us = 0
+        self._is_strict = writes and self._has_rules_of_windows()
+        self.tree = Tree(held, self._is_strict, self._settle if writes else None)
+
+    def _has_rules_of_windows(self) -> bool:
+        if self._disk.exists(f"{self.held.path}/{names.MARK.upper()}"):
+            return True
+        probe = f"{self.held.path}/{names.INCOMING}:"
+        try:
+            self._disk.open(probe, create=True).close()
+        except DiskFull:
+            return True
+        except DiskError as error:
+            if error.errno not in (*BAD_NAME, errno.ENOENT):
+                raise
+            return True
+        self._disk.unlink(probe)
+        return False
+
+    def new_time(self, former: Version | None = None) -> int:
+        """The time for a new version.  It follows the earlier ones although the clock was set back, unless by more than
+        a day.  Then it was they that had the wrong time.
+        """
+        now_us = int(self._wall_time() * 10**6)
+        earlier = [former] if self._last_us else [former, *(each[-1] for each in self.tree.at("").versions.values())]
+        floors = [each.time_us + 1000 for each in earlier if each and each.time_us < now_us + DAY_US]  # S3 shows ms
+        self._last_us = max(now_us, self._last_us + 1, *floors)
+        return self._last_us
+
+    # ---- staging
+
+    def put(self, key: str, content: bytes, etag: str, details: Mapping[str, Any], modified_ns: int) -> None:
+        def write(path: str) -> IDiskFile:
+            file = self._disk.open(path, exclusive=True)
+            try:
+                if content:
+                    file.pwrite([content], 0)
+                    file.begin_writeback(len(content), 0)
+                self._set_time(path, modified_ns)
+            except DiskError:
+                file.close()
+                self._disk.unlink(path)
+                raise
+            return file
+
+        self._stage(key, len(content), etag, details, write)
+
+    def move_in(self, key: str, source: str, etag: str, details: Mapping[str, Any], modified_ns: int) -> None:
+        """Stage a file that lies elsewhere on the disk."""
+
+        def move(path: str) -> IDiskFile:
+            self._set_time(source, modified_ns)
+            self._disk.rename(source, path)
+            return self._disk.open(path)
+
+        self._stage(key, self._disk.stat(source).length, etag, details, move)
+
+    def delete(self, key: str) -> None:
+        self._commit_if_staged(key)
+        directory, name = self.tree.directory_of(key)
+        if directory and (latest := directory.latest(name)) and not latest.is_deletion:
+            self._stage(key, -1, "", {}, lambda path: self._disk.open(path, exclusive=True))
+
+    def _set_time(self, path: str, modified_ns: int) -> None:
+        with suppress(DiskError):  # it is only for people.  On exFAT only the owner of the mount may set it
+            self._disk.restore(path, modified_ns, 0)
+
+    def _commit_if_staged(self, key: str) -> None:
+        if key in self.batch.changes:
+            self.commit(self.batch)
+
+    def _stage(
+        self, key: str, size: int, etag: str, details: Mapping[str, Any], make: Callable[[str], IDiskFile]
+    ) -> None:
+        self._commit_if_staged(key)
+        self.tree.trim()
+        self.tree.may_forget = False  # a directory that is read anew would take a staged file for a torn one
+        try:
+            *parts, name = key.split("/")
+            directory = self.tree.at("")
+            for part in parts:
+                directory = self.tree.child(directory, part) or self._make_directory(directory, part)
+
+            former = directory.latest(name)
+            if former is None:
+                _check_name_count(directory)
+            has_file = size > 0 or (size == 0 and bool(name))
+            file_name = (former and former.file) or self._free_name(directory, name, False) if has_file else ""
+            version = Version(self.new_time(former), file_name, size, etag)
+            if former and not former.is_deletion:
+                self._make_past_directory(directory, version)
+            file = make(self.tree.path(directory, incoming_name(version)))
+            directory.taken.add(names.folded(file_name, self._is_strict))
+            self.batch.changes[key] = Staged(directory, name, version, details, file)
+        finally:
+            self.tree.may_forget = not self.batch.changes
+
+    def _free_name(self, directory: Directory, name: str, is_directory: bool) -> str:
+        """The name on the disk for a new entry."""
+        if names.fits(name, self._is_strict) and names.folded(name, self._is_strict) not in directory.taken:
+            try:
+                if not self._disk.exists(self.tree.path(directory, name)):
+                    return name
+            except DiskError as error:
+                if error.errno not in BAD_NAME:
+                    raise
+        return names.substitute(name, is_directory)
+
+    def _make_directory(self, parent: Directory, name: str) -> Directory:
+        if parent.path.count("/") >= MAX_DEPTH or len(parent.path.encode()) > MAX_PATH:
+            raise DiskError(parent.path, "its path is too deep for a disk", errno.ENAMETOOLONG)
+        _check_name_count(parent)
+        disk_name = self._free_name(parent, name, True)
+        path = self.tree.path(parent, disk_name)
+        self._disk.make_folders(path)
+        if disk_name != name:
+            index.append(self._disk, f"{path}/{names.INDEX}", [{"folder": name}])
+            parent.children.pop(disk_name, None)  # it was made before, and did not get that line
+        parent.children[name] = disk_name
+        parent.taken.add(names.folded(disk_name, self._is_strict))
+        parent.order = None
+        return self.tree.at(f"{parent.path}/{disk_name}")
+
+    def _make_past_directory(self, directory: Directory, successor: Version) -> None:
+        """Make the place for a former file.  It also tells :meth:`expire` which indexes have old lines."""
+        if not self._disk.exists(path := self.tree.past_directory(directory, successor)):
+            self._disk.make_folders(path)
+
+    # ---- committing
+
+    def commit(self, batch: Batch) -> None:
+        """Make the changes of a batch durable, unless that is done.  Raises the error of the batch, if it has one."""
+        if batch is self.batch and batch.changes:
+            self.batch = Batch()
+            try:
+                self._commit(list(batch.changes.values()))
+            except DiskError as error:
+                batch.error = error
+                self.tree.forget()  # what was torn is settled when its directory is read again
+            finally:
+                self.tree.may_forget = True
+                _close_all(batch)
+        if batch.error is not None:
+            raise batch.error
+
+    def abandon(self, error: DiskError) -> None:
+        """Give up the staged changes."""
+        if self.batch.changes:
+            self.batch.error = error
+            _close_all(self.batch)
+
+    def _commit(self, changes: list[Staged]) -> None:
+        files = [each.file for each in changes]
+        shared = ISharedSync(self._disk, None) if len(files) > 1 else None
+        if shared is None or not shared.sync_together(files):
+            for file in files:
+                file.sync()
+        for file in files:
+            file.close()
+
+        by_directory: dict[Directory, list[Staged]] = {}
+        for change in changes:
+            by_directory.setdefault(change.directory, []).append(change)
+        for directory in by_directory:
+            self._disk.open(self.tree.path(directory, names.INDEX), create=True).close()
+        self._sync_directories(self.held.path + each.path for each in by_directory)
+
+        for directory, staged in by_directory.items():
+            self._add_lines(directory, staged)
+        self._finish([(each.directory, each.name) for each in changes])
+
+    def _add_lines(self, directory: Directory, changes: list[Staged]) -> None:
+        rows = []
+        for change in changes:
+            former = directory.latest(change.name)
+            if former and not former.length:  # it was found without a line, and needs one to be found in the past
+                rows.append(directory.versions[change.name].pop().fields(change.name))
+            rows.append(change.version.fields(change.name) | dict(change.details))
+        for line in index.append(self._disk, self.tree.path(directory, names.INDEX), rows):
+            told = index.version_in(line)
+            assert told is not None
+            directory.add(*told)
+
+    def _finish(self, changed: list[tuple[Directory, str]]) -> None:
+        """Carry out the last lines of these names: move their former files away, and give the new ones their names."""
+        moved = []
+        for directory, name in changed:
+            *earlier, version = directory.versions[name][-2:]
+            if earlier and earlier[0].file and self._move_to_past(directory, earlier[0], version):
+                moved += [self.tree.past_directory(directory, version), self.held.path + directory.path]
+        self._sync_directories(moved)
+
+        for directory, name in changed:
+            version = directory.versions[name][-1]
+            incoming = self.tree.path(directory, incoming_name(version))
+            if version.file:
+                self._disk.rename(incoming, self.tree.path(directory, version.file))
+            else:
+                self._disk.unlink(incoming)
+        self._sync_directories(self.held.path + directory.path for directory, _ in changed)
+
+    def _move_to_past(self, directory: Directory, former: Version, successor: Version) -> bool:
+        """Returns False if there is nothing to move."""
+        source = self.tree.path(directory, former.file)
+        target = self.tree.past_path(directory, former, successor)
+        if not successor.file:
+            directory.taken.discard(names.folded(former.file, self._is_strict))
+        if not self._disk.exists(source) or (successor.file and self._disk.exists(target)):
+            return False
+        self._make_past_directory(directory, successor)
+        self._disk.rename(source, target)
+        return True
+
+    def _sync_directories(self, paths: Iterable[str]) -> None:
+        for path in dict.fromkeys(paths):
+            self._disk.sync_folder(path)
+
+    def _settle(self, directory: Directory) -> None:
+        """Finish or remove the torn changes of a directory that was just read."""
+        path = self.tree.path(directory, names.INDEX)
+        if directory.index_name != names.INDEX:
+            self._disk.rename(self.tree.path(directory, directory.index_name), path)
+            directory.index_name = names.INDEX
+        if not directory.incoming:
+            return
+
+        torn = [
+            name for name, versions in directory.versions.items() if incoming_name(versions[-1]) in directory.incoming
+        ]
+        for name in sorted(directory.incoming - {incoming_name(directory.versions[each][-1]) for each in torn}):
+            self._disk.unlink(self.tree.path(directory, name))
+        if torn:
+            index.append(self._disk, path, [])  # a process that was killed may not have synced its lines
+            self._finish([(directory, name) for name in torn])
+        directory.incoming.clear()
+
+    # ---- the past
+
+    def expire(self, keep: int) -> None:
+        """Remove the files that were replaced or deleted more than so many seconds ago, and their lines."""
+        past = f"{self.held.path}/{names.PAST}"
+        first_kept = names.day_of(max(0, int(self._wall_time() * 10**6) - keep * 10**6))
+        days = self._disk.list_folder(past) if self._disk.exists(past) else []
+        for day in (each for each in days if each < first_kept and names.is_day(each)):
+            self.commit(self.batch)
+            self._expire_below(f"{past}/{day}", "", day)
+            self.tree.forget()
+
+    def _expire_below(self, day_path: str, path: str, day: str) -> None:
+        """Remove one file or directory of a day.  A directory goes after its lines, so a torn run is repeated."""
+        try:
+            return self._disk.unlink(day_path + path)  # so a link is removed, and never followed
+        except DiskError as error:
+            if error.errno != errno.EISDIR:
+                raise
+        for name in self._disk.list_folder(day_path + path):
+            self._expire_below(day_path, f"{path}/{name}", day)
+        with suppress(NotFound, DiskFull):  # lines without files do no harm, and go with those of a later day
+            self._compact(self.tree.at(path), day)
+        self._disk.remove_tree(day_path + path)
+
+    def _compact(self, directory: Directory, day: str) -> None:
+        """Drop the lines of the versions that ended by that day.  A directory that has nothing left is removed."""
+        kept: set[int] = set()
+        for versions in directory.versions.values():
+            first = 0
+            while first + 1 < len(versions) and names.day_of(versions[first + 1].time_us) <= day:
+                first += 1
+            kept.update(each.offset for each in versions[first + versions[first].is_deletion :] if each.length)
+
+        self.tree.forget()
+        path = self.tree.path(directory, names.INDEX)
+        entries = self._disk.list_folder(self.held.path + directory.path)
+        if directory.path and not kept and set(entries) <= {names.INDEX, names.NEXT_INDEX}:
+            self._disk.remove_tree(self.held.path + directory.path)
+            return
+
+        next_path = self.tree.path(directory, names.NEXT_INDEX)
+        lines = index.read_lines(self._disk, path) if names.INDEX in entries else ()
+        with closing(self._disk.open(next_path, create=True)) as file:
+            file.truncate(0)
+            offset = 0
+            for line in lines:
+                if line.offset in kept or "folder" in line.fields:
+                    offset += file.pwrite([index.encode(line.fields) + b"\n"], offset)
+            file.sync()
+        self._disk.rename(next_path, path)
+        self._disk.sync_folder(self.held.path + directory.path)
+
+
+def _check_name_count(directory: Directory) -> None:
+    """Refuse a further name in a directory that has too many.  Deleted ones count until their past expires."""
+    if len(directory.versions) + len(directory.children) >= MAX_DIRECTORY_NAMES:
+        reason = f"a backup on a disk holds at most {MAX_DIRECTORY_NAMES:,} names in one folder"
+        raise DiskError(directory.path, reason, errno.EMLINK)
+
+
+def _close_all(batch: Batch) -> None:
+    for change in batch.changes.values():
+        with suppress(DiskError):  # the batch has its error already
+            change.file.close()

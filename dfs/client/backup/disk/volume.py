@@ -1,0 +1,158 @@
+"""The *mark*: the file at the top of a directory that says that mirrors may write there, and how long the past is kept.
+
+Only :func:`prepare` makes it.  A directory without it is an empty mount point or a foreign disk, and is never written
+to.  So the disk may come back as any device.  Everything here blocks.
+"""
+
+from __future__ import annotations
+
+import json
+import posixpath
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+
+from attrs import asdict, frozen
+
+from dfs.client.backup.disk import names
+from dfs.client.backup.disk.drives import Drives, Held, rights_hint
+from dfs.client.errors import Unavailable
+from dfs.disk.errors import DiskError, NotFound, ReadOnly
+from dfs.runtime.errors import CommandFailed
+
+FORMAT = 1
+DEFAULT_KEEP = 30 * 86_400
+MAX_MARK = 4096
+
+
+class DiskAway(Unavailable):
+    """The directory is not there: its disk was pulled, or another one has its place."""
+
+
+class Unplugged(DiskAway):
+    """Nothing is mounted where the disk belongs.  That is no fault of a disk that is meant to be away."""
+
+
+@frozen
+class Mark:
+    """
+    :ivar id: tells this directory from that of another disk.
+    :ivar keep_seconds: replaced and deleted files stay for so long.
+    """
+
+    id: str
+    keep_seconds: int = DEFAULT_KEEP
+
+
+@contextmanager
+def holding(drives: Drives, path: str) -> Iterator[Held]:
+    held = drives.hold(path)
+    try:
+        yield held
+    finally:
+        held.release()
+
+
+def read_mark(held: Held, title: str) -> Mark:
+    """Read the mark from the disk itself, not from the cache.  Raises DiskError, CommandFailed."""
+    with closing(held.disk.open(f"{held.path}/{names.MARK}", writable=False)) as file:
+        file.distrust_cache()
+        content = file.pread(MAX_MARK, 0)
+    found = None
+    with suppress(ValueError):
+        found = json.loads(content)
+    match found:
+        case {"format": int(number)} if number > FORMAT:
+            raise CommandFailed(f"{title} was written by a newer dfs", "upgrade dfs on this machine")
+        case {"id": str(identity), "keep_seconds": int(seconds)} if seconds > 0:
+            return Mark(identity, seconds)
+    return Mark("")  # it is damaged.  That must not stop a restore, and the next round writes it anew
+
+
+def write_mark(held: Held, mark: Mark) -> None:
+    """Raises DiskError."""
+    incoming = f"{held.path}/{names.INCOMING}mark"
+    with closing(held.disk.open(incoming, create=True)) as file:
+        file.truncate(0)
+        file.pwrite([json.dumps({"format": FORMAT, **asdict(mark)}).encode()], 0)
+        file.sync()
+    held.disk.rename(incoming, f"{held.path}/{names.MARK}")
+    held.disk.sync_folder(held.path)
+
+
+def is_marked(drives: Drives, path: str) -> bool:
+    try:
+        with holding(drives, path) as held:
+            return held.disk.exists(f"{held.path}/{names.MARK}")
+    except NotFound:
+        return False
+
+
+def find_top(drives: Drives, path: str) -> str | None:
+    """The nearest directory at or above a path that has a mark.  Raises DiskError if that cannot be told."""
+    failure = None
+    while path := path.rstrip("/"):
+        try:
+            if "\0" not in path and is_marked(drives, path):
+                return path
+        except DiskError as error:  # the rest of an address may be no name for the disk
+            failure = failure or error
+        path = posixpath.dirname(path)
+    if failure is not None:
+        raise failure
+    return None
+
+
+def prepare(drives: Drives, path: str, mark: Mark | None) -> bool:
+    """Make a directory ready for a mirror, unless it is.  Returns whether it was ready.  Raises CommandFailed.
+
+    The directory must be empty, or be missing from one that exists.
+
+    :param mark: with None, only test that it could be made ready.
+    """
+    try:
+        top = find_top(drives, path)
+        if top is None:
+            _mark_new(drives, path, mark)
+        elif top == path:
+            with holding(drives, path) as held:
+                _try_to_write(held)
+    except ReadOnly as error:
+        raise CommandFailed(f"dfs may not write to {path}: {error.reason}", rights_hint(path, error)) from error
+    except NotFound as error:
+        raise CommandFailed(f"there is no folder {path}", "mount the disk, or check the path") from error
+    except DiskError as error:
+        raise CommandFailed(f"{path} cannot be used: {error.reason}", "check the disk") from error
+    if top not in (None, path):
+        raise CommandFailed(f"{path} lies within the backup in {top}", "give each mirror a folder of its own")
+    return top is not None
+
+
+def _check_mounted(drives: Drives, path: str) -> None:
+    """Call this while a directory is held.  Its disk may have been unmounted just before."""
+    if drives.lacks_its_disk(path):
+        raise CommandFailed(f"no disk is mounted at {path}", "mount it, then try again")
+    if drives.mount_of(path).kind == "fuse.dfs":
+        raise CommandFailed(f"{path} lies in a mount of dfs", "name the other cluster's folder as dfs:FOLDER")
+
+
+def _try_to_write(held: Held) -> None:
+    held.disk.open(probe := f"{held.path}/{names.TEST}", create=True).close()
+    held.disk.unlink(probe)
+
+
+def _mark_new(drives: Drives, path: str, mark: Mark | None) -> None:
+    parent, name = posixpath.split(path)
+    with holding(drives, parent) as above:
+        _check_mounted(drives, path)
+        if not above.disk.exists(f"{above.path}/{name}"):
+            if mark is None:
+                return _try_to_write(above)
+            above.disk.make_folders(f"{above.path}/{name}")
+
+    with holding(drives, path) as held:
+        _check_mounted(drives, path)
+        found = held.disk.list_folder(held.path)
+        has_lost_its_mark = names.INDEX in found
+        if not has_lost_its_mark and not all(map(names.is_own, found)):
+            raise CommandFailed(f"{path} has other files", f"name a new folder in it, such as {path}/backup")
+        return _try_to_write(held) if mark is None else write_mark(held, mark)

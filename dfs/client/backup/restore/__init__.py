@@ -1,0 +1,11 @@
+"""Restores from a mirror's copy.  Each finds and checks the backup key with dfs.client.backup.target.keys.
+
+folder       restores one file or folder; promotes a copy in a cluster
+all_buckets  restores all buckets and users
+users        restores the users, groups, policies and keys
+gate         keeps users who come back early out of the buckets that are not finished
+lost_files   brings back the files whose bytes the source has lost
+address      the copy, and the file or folder in it, that the address of a restore names
+times        lists the earlier states of the copy
+trial        `dfs mirror test`: tries a restore, from the target alone
+"""

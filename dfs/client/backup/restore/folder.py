@@ -1,0 +1,328 @@
+"""Disaster recovery from a mirror's copy: a promotion puts the copy to use where it is (failover), and a restore
+fetches it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+from attrs import evolve, frozen
+
+from dfs.client.backup.options import Setup, prefix_of
+from dfs.client.backup.restore.address import listing_of, open_copy, placement
+from dfs.client.backup.restore.lost_files import Repair
+from dfs.client.backup.rounds.run import WATCH_INTERVAL
+from dfs.client.backup.source.settings import apply_settings, check_default_lock, check_exposure, had_locks
+from dfs.client.backup.target import census, past
+from dfs.client.backup.target.locations import FolderLocation, Location, comparison
+from dfs.client.backup.target.marker import restore_marker
+from dfs.client.backup.target.state import FENCE, OWN_FILES, State
+from dfs.client.base import BaseClient
+from dfs.client.errors import FileExists, FileNotFound, HistoryGone, PreconditionFailed
+from dfs.client.folders import under
+from dfs.client.many_files.many import Ended
+from dfs.client.past.history import Difference
+from dfs.client.progress import Observer
+from dfs.client.sync.compare import Change, Listing
+from dfs.client.sync.objects import is_repaired
+from dfs.health.words import count
+from dfs.protocol.messages import ALL_BUCKETS, Moment
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.security.backup_keys import BackupKey
+from dfs.runtime.concurrency import pause
+from dfs.runtime.errors import CommandFailed, UsageError
+
+PROMOTION_NOTICED_WITHIN = 2 * WATCH_INTERVAL
+"""Seconds within which a mirror that writes through S3 sees the promotion, unless it or its link hangs."""
+
+
+Ask = Callable[[int], Awaitable[None]]
+"""Is awaited before so many names are undone.  It raises to prevent that."""
+
+
+@frozen
+class Recovered:
+    """The outcome of a promotion or a restore.  The copy holds ``folder`` as of ``time_ms``, which is None if no round
+    was finished.
+
+    :ivar missing: the copy lacks at least so many of the files that the mirror recorded, or has them outdated.
+    :ivar undone: how many names of an unfinished round were put back.
+    """
+
+    folder: str
+    time_ms: int | None
+    missing: int
+    undone: int = 0
+
+    @property
+    def is_complete(self) -> bool:
+        return self.time_ms is not None and not self.missing
+
+
+@frozen
+class Fetched:
+    """The outcome of fetching the files of a copy into a folder.
+
+    :ivar failures: how many files could not be copied.
+    :ivar missing: the copy lacks at least so many files.
+    :ivar others: how many files of the folder are not those of the copy.
+    """
+
+    failures: int
+    missing: int
+    others: int
+
+
+class Inventory:
+    """Compares a copy with what its mirror recorded."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._found = census.Census()
+        self._names = 0
+
+    async def count(self, listing: Listing) -> Listing:
+        """Pass a listing through, and count its names."""
+        async for path, entry in listing:
+            self._names += path not in OWN_FILES
+            self._found[census.slot(path)] += census.is_file(path)
+            yield path, entry
+
+    def missing(self) -> int:
+        state = self._state
+        short = (census.decode(state.census) - self._found).total()
+        if not state.census and state.position:  # it counts names, of which the top folder's marker is never copied
+            short = state.files - self._names - 1
+        return max(short, sum(size >= 0 for size in state.owed.values()))
+
+
+def _recovered(location: Location, state: State, missing: int, undone: int = 0) -> Recovered:
+    if missing:
+        message = f"{location.title} lacks at least {count(missing, 'file')} that the mirror recorded"
+        hint = "they were refused, removed there, or deleted by an unfinished round; try `dfs mirror restore --at TIME`"
+        location.setup.observer.warn(message, hint)
+    return Recovered(state.folder, state.position_ms if state.position else None, missing, undone)
+
+
+async def _state_of(location: Location, state: State | None = None) -> State:
+    """Load the mirror's state, and warn of what the copy lacks.  Raises FileNotFound."""
+    warn = location.setup.observer.warn
+    if (state := state or await location.load()) is None:
+        raise FileNotFound(f"no mirror has written to {location.title}", "check the name; `dfs sync` copies any folder")
+    if state.folder == ALL_BUCKETS:
+        hint = "restore it with `dfs mirror restore --all`, or add the name of one bucket to the address"
+        raise UsageError(f"{location.title} is a copy of all buckets", hint)
+    if not state.position:
+        warn("the mirror never finished its first round, so files are missing")
+    for path in (path for path, size in state.owed.items() if size >= 0):
+        warn(f"{state.folder}{path} could not be copied, so it is missing or outdated")
+    return state
+
+
+async def _put_to_use(client: BaseClient, prefix: str, state: State, warn: Callable[[str], None]) -> None:
+    with suppress(FileExists):
+        await client.folders.make(prefix)  # a bucket stays while it is empty
+    if prefix != top_folder(prefix):
+        warn(f"{prefix} is not a top folder, so it does not get the settings of {state.folder}")
+        return
+    rest = await apply_settings(client, prefix, state.settings)
+    if rest.left:
+        warn(f"{state.folder} had settings that you must set yourself: {', '.join(rest.left)}")
+    if rest.own:
+        warn(f"{prefix} keeps its own {', '.join(rest.own)}, and does not get those of {state.folder}")
+
+
+def _last_round(location: FolderLocation, state: State) -> Moment:
+    return Moment(top_folder(location.prefix), state.own_stamp, state.position_ms, True, 0)
+
+
+async def _torn_round(location: FolderLocation, state: State) -> list[Difference] | None:
+    """List the changes that an unfinished round has made to the copy.  None if the history does not reach back to the
+    last finished round.
+
+    A repair belongs to that round: it is kept, and where a later round has replaced it, it is what comes back.
+    """
+    if not state.is_of(await location.epoch()):
+        return None
+    own = [location.prefix + name for name in OWN_FILES]
+    history = location.client.history
+    torn = []
+    try:
+        async for each in history.diff(location.prefix, _last_round(location, state)):
+            if each.name not in own and not is_repaired(each.after):
+                later = [former.info async for former in history.former(each.name) if former.until > state.own_stamp]
+                torn.append(evolve(each, before=next(filter(is_repaired, reversed(later)), each.before)))
+    except HistoryGone:
+        return None
+    return torn
+
+
+async def _shut_out_mirror(location: FolderLocation, state: State) -> State:
+    """Mark the copy as promoted, and delete its fence.  Returns the state, which may be of a later round by now."""
+    was_promoted = state.is_promoted
+    warn = location.setup.observer.warn
+    while not state.is_promoted:
+        try:
+            state = await location.save(evolve(state, is_promoted=True))
+        except PreconditionFailed:  # the mirror has finished another round
+            state = await location.load() or evolve(state, version="")
+    try:
+        await location.client.delete(location.prefix + FENCE)
+    except FileNotFound:
+        if not was_promoted and not state.own_stamp:
+            seconds = PROMOTION_NOTICED_WITHIN
+            message = f"the mirror wrote through S3, so it cannot be shut out; waiting {seconds:.0f} s for it to stop"
+            warn(message, "to be sure that it writes no more, run `dfs user revoke` for its user")
+            await pause(location.setup.runtime.reactor, seconds)
+    return state
+
+
+async def _undo_torn_round(location: FolderLocation, state: State, saved_ms: int, ask: Ask | None) -> int:
+    """
+    Undo the changes of an unfinished round.  Returns the number of names restored.
+
+    :param saved_ms: when the last finished round saved its state.
+    """
+    client = location.client
+    prefix = location.prefix
+    if (torn := await _torn_round(location, state)) is None:
+        past.warn_of_newer(location, await past.count_newer(location, saved_ms), "the history is too short")
+        return 0
+    if torn:
+        if ask:
+            await ask(len(torn))
+        result = await client.history.undo(prefix, _last_round(location, state), delete=True, differences=torn)
+        if failed := result.failed:
+            raise CommandFailed(f"{failed[0][0].name}: {failed[0][1].message}", "run the same command again")
+    return len(torn)
+
+
+async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | None = None) -> Recovered:
+    """Put the copy ``dfs:FOLDER`` to use.  It can be repeated.  Raises DFSError, CommandFailed, UsageError.
+
+    It asks before it changes anything.  What it undoes is found once more after the mirror is shut out, because that
+    may have gone on writing until then.
+
+    :param keep_newer: do not undo what changed after the last finished round.
+    """
+    prefix = prefix_of(copy)
+    async with setup.copy_cluster() as client:
+        location = FolderLocation(setup, client, prefix, copy)
+        state = await _state_of(location)
+        undone = 0
+        saved_ms = state.round_end_ms
+        if ask and state.own_stamp and not keep_newer:
+            if torn := await _torn_round(location, state):
+                await ask(len(torn))
+                ask = None
+
+        was_promoted = state.is_promoted
+        state = await _shut_out_mirror(location, state)
+        if state.own_stamp and not keep_newer:
+            undone = await _undo_torn_round(location, state, saved_ms, ask)
+        elif state.position and not (keep_newer or was_promoted):
+            past.warn_of_newer(location, await past.count_newer(location, saved_ms), "it was written through S3")
+
+        missing = state.missing
+        if missing < 0:
+            inventory = Inventory(state)
+            async for _ in inventory.count(location.listing()):
+                pass
+            missing = inventory.missing()
+
+        promoted = evolve(state, own_stamp=0, missing=missing)
+        if promoted != state:  # the folder may be at its quota by now
+            await location.save(promoted)  # from now on, changes are those of users
+        await past.end(location)
+        await restore_marker(client, prefix, state.marker)
+        await _put_to_use(client, prefix, state, setup.observer.warn)
+    return _recovered(location, state, missing, undone)
+
+
+async def restore(
+    setup: Setup,
+    copy: str,
+    folder: str,
+    force: bool = False,
+    at: str | None = None,
+    without_locks: bool = False,
+    key: BackupKey | None = None,
+) -> Recovered:
+    """Fetch a copy, or one file or folder of it, into ``dfs:FOLDER``.  It can be repeated, and deletes nothing.  What
+    fails for single names is only told to the observer.  Raises DFSError, CommandFailed, UsageError.
+
+    :param force: replace files that differ from the copy.
+    :param at: take the copy as it was at this time, or in this snapshot.
+    :param without_locks: go on although the mirrored folder had object lock, and this one does not lock new files.
+    :param key: opens an encrypted copy.
+    """
+    prefix = prefix_of(folder)
+    observer = setup.observer
+    async with setup.folder_cluster() as client, open_copy(setup, copy, at, key, client) as found:
+        place = placement(found.path, prefix)
+        state = await _state_of(found.location, _limited_to(found.state, found.path))
+        site = await found.present.site()
+        if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
+            raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
+        await check_exposure(client, place.prefix, state.settings, place.base, place.only)
+        if had_locks(state.settings) and not without_locks:
+            await check_default_lock(client, prefix)
+            observer.warn(
+                f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
+            )
+
+        location = found.location.within(place.base)
+        fetched = await fetch(client, location, place.prefix, state, force, observer.progress, place.only)
+        if not fetched.failures and not found.path:  # a quota or a rule of expiry could hinder the next try
+            await _put_to_use(client, prefix, state, observer.warn)
+    return evolve(_recovered(found.location, state, fetched.missing), folder=state.folder + found.path)
+
+
+def _limited_to(state: State, path: str) -> State:
+    """The state as it concerns one file or folder of the copy.  The counts of files cannot tell what that lacks."""
+    if not path:
+        return state
+    owed = {each: size for each, size in state.owed.items() if each == path or each.startswith(under(path))}
+    return evolve(state, owed=owed, census="", files=0, marker={})
+
+
+async def fetch(
+    client: BaseClient, location: Location, prefix: str, state: State, force: bool, progress: Observer, only: str = ""
+) -> Fetched:
+    """Copy into the folder those files of a mirror's copy that it lacks or cannot read.  This deletes nothing.
+
+    :param only: the one file or folder to copy.
+    """
+    setup = location.setup
+    failures = others = 0
+
+    def ended(end: Ended) -> None:
+        nonlocal failures
+        failures += end.error is not None
+        setup.observer.ended(end)
+
+    repair = Repair(location, client, prefix, force, ended)
+
+    async def wanted(steps: AsyncIterator[Change]) -> AsyncIterator[Change]:
+        nonlocal others
+        async for step in steps:
+            if step.action == "delete":
+                others += census.is_file(step.path)
+            elif step.action == "same":
+                ended(Ended(prefix + step.path, "", step.entry.size, True, None))
+            elif step.former and not force:
+                others += census.is_file(step.path)
+                taken = FileExists("another file has this name", "--force replaces it")
+                ended(Ended(prefix + step.path, "", 0, False, taken))
+            else:
+                yield step
+
+    await restore_marker(client, prefix, state.marker)  # its mode guards the files while they come
+    route = location.route_to(client, prefix)
+    inventory = Inventory(state)
+    stored = partial(listing_of, FolderLocation(setup, client, prefix, ""), only)
+    steps = comparison(route, lambda: inventory.count(listing_of(location, only)), stored, delete=True).changes()
+    await route.transfer(wanted(repair.without_lost(steps)), ended, progress)
+    return Fetched(failures, inventory.missing(), others)

@@ -1,0 +1,12 @@
+"""The rounds of a mirror.  Each gives the target the state of one snapshot.
+
+rounds       one round: what has changed, the copies, then the deletes at the target; holds a mass delete back
+run          round after round, with retries through outages
+whole        the rounds of a mirror of all buckets; the runner that callers use for any mirror
+bucket_run   the rounds of one of its buckets
+pace         how often a round may take a new snapshot
+giving_way   when a round stops between two parts of its long files, so that newer small ones pass
+last_copies  holds back the changes of a round that would destroy the copy of a file that the source has lost
+leftovers    the names of a copy that the source lacks, and whose deletion no round has seen
+spot_check   the weekly test, which compares a sample
+"""

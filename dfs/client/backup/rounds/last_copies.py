@@ -1,0 +1,122 @@
+"""Holds back the changes of a round that would destroy the last good copy of a file.
+
+The owner of a file that cannot be read deletes it, or puts something else in its place.  The target may then have the
+only bytes of that file.  So such a change is held like a mass delete, and the same confirmation releases it.
+
+Nothing is stored.  The mirror's snapshot keeps the metadata of the lost file, and its position stays while a change is
+held, so each round decides anew.  The hold therefore also ends when the disks or the file's bytes are back.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator
+
+from dfs.client.backup.options import Setup
+from dfs.client.backup.source.lost import CHECKS_AT_ONCE, is_lost, verified
+from dfs.client.backup.target.state import State
+from dfs.client.base import BaseClient
+from dfs.client.errors import ChunkUnreadable, DFSError
+from dfs.client.s3_formats.s3_metadata import properties_of
+from dfs.client.sync.compare import Change
+from dfs.protocol.messages import FileInfo, FormerPage, ListFormer, Mirror
+from dfs.runtime.concurrency import batches, gather
+
+MAX_LATER_FILES = 4
+"""Of the files that a name has had since the last finished round, the first one and so many last ones are looked at."""
+
+
+class LastCopies:
+    """Filters the changes of one round.
+
+    :param source: shows the folder at the round's snapshot.
+    :param missed: the state of a target that has missed rounds, as when two disks take turns.  Otherwise None.
+    :ivar held: how many changes were held back.
+    :ivar holds_a_copy: one of them is no delete, so the target lacks a file of the round's snapshot.
+    """
+
+    def __init__(
+        self, setup: Setup, client: BaseClient, source: BaseClient, mirror: Mirror, missed: State | None
+    ) -> None:
+        self._setup = setup
+        self._client = client
+        self._source = source
+        self._mirror = mirror
+        self._missed = missed
+        self.held = 0
+        self.holds_a_copy = False
+
+    async def allowed(self, changes: AsyncIterator[Change]) -> AsyncIterator[Change]:
+        """Yield the changes that are not held back."""
+        async for batch in batches(changes, CHECKS_AT_ONCE):
+            verdicts = await gather(self._setup.runtime.reactor, map(self._must_wait, batch))
+            for change, must_wait in zip(batch, verdicts, strict=True):
+                if must_wait:
+                    self._hold(change)
+                else:
+                    yield change
+
+    def _hold(self, change: Change) -> None:
+        self.held += 1
+        self.holds_a_copy |= change.action == "copy"
+        what = "deleted" if change.action == "delete" else "replaced"
+        message = f"it was {what} while it could not be read, so its copy stays until you restore it or confirm"
+        self._setup.observer.failed(self._mirror.folder + change.path, DFSError(message))
+
+    async def _must_wait(self, change: Change) -> bool:
+        at_target = change.entry if change.action == "delete" else change.former
+        if at_target is None or not at_target.size:
+            return False
+        successor = change.entry.info if change.action == "copy" else None
+        for former in await self._former_files(self._mirror.folder + change.path, self._since(change)):
+            if successor is not None and _digest(successor) == _digest(former):
+                continue
+            if await is_lost(self._client, former) and not (successor and await self._has_bytes(successor, former)):
+                return True
+        return False
+
+    def _since(self, change: Change) -> int:
+        """The stamp after which a change that the target lacks may have happened.  The position of a target also moves
+        past a delete that it has held back.
+        """
+        if self._missed is None:
+            return self._mirror.position
+        return self._missed.first if change.action == "delete" else self._missed.position
+
+    async def _former_files(self, name: str, since: int) -> list[FileInfo]:
+        """The files that lost this name between a stamp, or a later confirmation, and this round."""
+        mirror = self._mirror
+        after = max(since, mirror.confirmed)
+        first: list[FileInfo] = []
+        later = deque[FileInfo](maxlen=MAX_LATER_FILES)
+        while after < mirror.round:
+            page = await self._client._context.ask(ListFormer(name, after), FormerPage)
+            for each in page.files:
+                if each.until <= mirror.round:
+                    (later if first else first).append(each.info)
+            after = page.files[-1].until if page.files else mirror.round
+        return [*first, *later]
+
+    async def _has_bytes(self, successor: FileInfo, lost: FileInfo) -> bool:
+        """Whether a file has the bytes of the lost one that it replaces, although it is cut into other chunks."""
+
+        async def has_same_time() -> bool:
+            return _time_ns(successor) == _time_ns(lost)
+
+        if successor.size != lost.size:
+            return False
+        try:
+            async with await self._source.open(successor.name) as file:
+                async for _ in verified(self._client, lost, file.read, has_same_time):
+                    pass
+        except ChunkUnreadable:
+            return False
+        return True
+
+
+def _digest(info: FileInfo) -> bytes:
+    return info.origin_digest or info.digest
+
+
+def _time_ns(info: FileInfo) -> int:
+    return properties_of(info).modified_ns or info.created_ms * 10**6

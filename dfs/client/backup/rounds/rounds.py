@@ -1,0 +1,409 @@
+"""One round of a mirror: the target gets the folder as it was at the round's snapshot.
+
+Each step can be repeated, so a round that was cut short simply runs again.
+
+- The feed tells which names have changed.  Everything is compared only in the first round, after a gap in the feed,
+  and when the target is not where the mirror left it, or was recovered.
+- A name is deleted only if the source has a record that it was: a row of the feed, or a difference of two snapshots.
+  That a listing lacks it is never enough.  A record from before the target's first round counts only for the very file
+  that an earlier mirror has copied (leftovers.py).
+- Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
+- A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
+  down as a whole does not take that state, so its round does not finish.
+- The copy of a file that the source has lost is neither deleted nor replaced without a confirmation (last_copies.py).
+- Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are counted by themselves.
+  Meanwhile the mirror's position stays, but the state's moves on.  So a round copies only what changed since the last.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Coroutine
+from functools import partial
+from typing import Any
+
+from attrs import evolve
+
+from dfs.client.backup.options import Setup
+from dfs.client.backup.rounds.last_copies import LastCopies
+from dfs.client.backup.rounds.leftovers import PRUNE_HINT, find_leftovers, was_deleted
+from dfs.client.backup.target import census
+from dfs.client.backup.target.locations import Location, comparison, stored_entry
+from dfs.client.backup.target.marker import saved_marker
+from dfs.client.backup.target.state import DELETE, OWN_FILES, State
+from dfs.client.base import BaseClient
+from dfs.client.errors import (
+    BadRequest,
+    ChunkUnreachable,
+    ChunkUnreadable,
+    DFSError,
+    Fenced,
+    Forbidden,
+    HistoryGone,
+    Unavailable,
+)
+from dfs.client.folders import is_marker
+from dfs.client.many_files.many import Ended
+from dfs.client.results import RoundResult
+from dfs.client.sync.compare import BATCH_NAMES, Change, Entry, Listing, Step, stored_listing
+from dfs.client.sync.route import RequestFailed
+from dfs.health.words import count
+from dfs.protocol.messages import ChangeKind, Mirror, Moment
+from dfs.runtime.concurrency import batches, gather
+from dfs.runtime.locks import Semaphore, locked
+
+MAX_OWED = 1000
+"""With more refused names than this something is wrong with the target, and the round does not finish."""
+
+MASS_DELETE = 100
+"""Deletes are held back when the folder has lost at least so many files, and more than half of them, within a day."""
+
+DAY_MS = 86_400_000
+
+Lookup = Callable[[str], Coroutine[Any, Any, Entry | None]]
+Paths = Callable[[], AsyncIterator[str]]
+"""Gives paths in order."""
+
+
+class Round:
+    """
+    One round of a mirror.
+
+    :param retries: also try the owed names again.
+    :ivar obstacle: why the round could not finish, apart from ``held`` deletes.
+    """
+
+    def __init__(
+        self, setup: Setup, client: BaseClient, mirror: Mirror, location: Location, state: State, retries: bool
+    ) -> None:
+        self._setup = setup
+        self._client = client
+        self._mirror = mirror
+        self._location = location
+        self._state = state
+        self._folder = mirror.folder
+        self._retries = retries
+        self._source = client.at(self._moment(mirror.round))
+        self._route = location.route_from(self._source, mirror.folder)
+        self.long_files = self._route.long_files
+        self._sizes: dict[str, int] = {}  # of the files under way
+        self._census = census.Census()
+        self._has_missed_rounds = 0 < state.position < mirror.position  # as when two disks take turns
+        self._last_copies = LastCopies(setup, client, self._source, mirror, state if self._has_missed_rounds else None)
+        self._marker: dict[str, Any] = {}
+        self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
+        self._lost = 0  # files that those deleted
+        self.owed = {} if retries else dict(state.owed)
+        self.counts: Counter[str] = Counter()
+        self.held = 0
+        self.is_full = False
+        self.obstacle: DFSError | None = None
+
+    @property
+    def is_finished(self) -> bool:
+        return self.obstacle is None and not self.held
+
+    @property
+    def is_mass_delete(self) -> bool:
+        """Whether more is held back than the changes of lost files."""
+        return self.held > self._last_copies.held
+
+    @property
+    def has_given_way(self) -> bool:
+        """Whether the round has left long files to the next try (see giving_way.py)."""
+        return bool(self.long_files.paths)
+
+    def result(self, seconds: float) -> RoundResult:
+        counts = self.counts
+        return RoundResult(
+            self._folder,
+            self._mirror.round_ms,
+            counts["files"],
+            counts["bytes"],
+            counts["deleted"],
+            len(self.owed),
+            self.held,
+            self.is_full,
+            self.is_finished,
+            seconds,
+        )
+
+    def _moment(self, stamp: int) -> Moment:
+        return Moment(self._folder, stamp, 0, True, 0)
+
+    async def run(self) -> None:
+        """Run the round.  Raises DFSError if either side cannot be used."""
+        mirror = self._mirror
+        state = self._state
+        changes = await self._changes(0)
+        retried = state.owed if self._retries else {}
+        is_in_step = 0 < mirror.position <= state.position <= mirror.round and mirror.doubted <= state.position
+        uncopied = await self._changes(state.position) if is_in_step and state.is_holding else changes
+        self.is_full = uncopied is None or not is_in_step
+        for path in uncopied or ():
+            self.owed.pop(path, None)
+
+        if uncopied is None or self.is_full:
+            listing = partial(stored_listing, self._source, self._folder)
+            copies = comparison(self._route, listing, self._location.listing, False).changes()
+        else:
+            changed = _paths(uncopied, ChangeKind.PUT)
+            copies = self._compared(partial(_sorted, changed | retried.keys()), delete=False)
+        allowed_copies = self._last_copies.allowed(self._only("copy", copies))
+        await self._route.transfer(allowed_copies, self._ended, self._setup.observer.progress)
+        if self.has_given_way:
+            return
+        await self._route.clean_up(self._setup.observer.warn)
+        if self.obstacle is not None:
+            return
+
+        await self._count(changes)
+        self._marker = await saved_marker(self._source, self._folder)
+        vanished = self._vanished_in_gap if changes is None else partial(_sorted, _paths(changes, ChangeKind.DELETED))
+        if allowed := await self._guard(vanished):
+            await self._delete(allowed)
+        if self.held:
+            self.owed = retried | self.owed
+        else:
+            await self._delete(partial(_sorted, set(retried)))
+            if (state.is_inherited and not mirror.position) or self._has_missed_rounds:
+                await self._delete_leftovers()
+        self.held += self._last_copies.held
+        if self.obstacle is not None:
+            self.held = 0  # a count that is reported is that of a round which ran to its end
+
+    def next_state(self) -> State:
+        """The state to save at the target after a round that met no obstacle."""
+        mirror = self._mirror
+        found = self._census
+        peak = self._peak()
+        state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed, ended_ms=0)
+        if self._marker or not self.held:  # the copy of a removed folder keeps its mode
+            state = evolve(state, marker=self._marker)
+        if self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds):  # the next round meets it again
+            state = evolve(state, position=self._state.position, position_ms=self._state.position_ms)
+        if self.held:
+            has_deleted = self._later is not None or not self.is_mass_delete
+            kept = found if has_deleted else found | census.decode(state.census)
+            state = evolve(state, census=census.encode(kept), census_at=0)
+            return evolve(state, is_holding=True, peak=peak[0], peak_ms=peak[1])
+        if self._later is not None:
+            peak = found.total() + self._lost, mirror.round // 1000
+        files, at_ms = max(peak, (found.total(), mirror.round // 1000))
+        state = evolve(state, census=census.encode(found), census_at=mirror.round)
+        return evolve(state, is_holding=False, files=found.total(), peak=files, peak_ms=at_ms)
+
+    # ---- what has changed
+
+    async def _changes(self, since: int) -> dict[str, ChangeKind] | None:
+        """The last change of each path since the position, or a later stamp.  None if the feed does not reach back."""
+        after = max(since, self._mirror.position, self._state.first)
+        found = dict[str, ChangeKind]()
+        while after < self._mirror.round:
+            try:
+                page = await self._client.history.changes(self._folder, after)
+            except HistoryGone:
+                return None
+            for each in page.changes:
+                if each.stamp <= self._mirror.round and each.kind is not ChangeKind.ERASED:  # of an older version
+                    found[each.name.removeprefix(self._folder)] = each.kind
+            after = page.position
+        return found
+
+    async def _count(self, changes: dict[str, ChangeKind] | None) -> None:
+        """Count the files of the round's snapshot: from the last census and the changes, or else from a listing."""
+        mirror = self._mirror
+        state = self._state
+        if changes is None or self.is_full or state.census_at != mirror.position:
+            self._census = await census.take(stored_listing(self._source, self._folder))
+        else:
+            before = partial(stored_entry, self._client.at(self._moment(mirror.position)), self._folder)
+            self._census = census.decode(state.census)
+            self._census.update(map(census.slot, filter(census.is_file, _paths(changes, ChangeKind.PUT))))
+            self._census.subtract(await census.take(self._looked_up(partial(_sorted, set(changes)), before)))
+        if not state.census:  # its numbers count markers too
+            markers = max(0, mirror.round_files - self._census.total())
+            self._state = evolve(state, files=max(0, state.files - markers), peak=max(0, state.peak - markers))
+
+    async def _vanished_in_gap(self) -> AsyncIterator[str]:
+        if self._mirror.position >= self._state.first:
+            moments = self._moment(self._mirror.position), self._moment(self._mirror.round)
+            async for each in self._client.history.diff(self._folder, *moments):
+                if each.after is None:
+                    yield each.name.removeprefix(self._folder)
+
+    def _compared(self, paths: Paths, delete: bool) -> AsyncIterator[Step]:
+        """Compare source and target at these paths only."""
+        source = partial(self._looked_up, paths, partial(stored_entry, self._source, self._folder))
+        target = partial(self._looked_up, paths, self._location.lookup)
+        return comparison(self._route, source, target, delete).changes()
+
+    async def _looked_up(self, paths: Paths, lookup: Lookup) -> Listing:
+        turns = Semaphore(2 * self._setup.transfer.at_once)
+        async for batch in batches(paths(), BATCH_NAMES):
+            found = await gather(self._setup.runtime.reactor, (locked(turns, partial(lookup, path)) for path in batch))
+            for path, entry in zip(batch, found, strict=True):
+                if entry is not None:
+                    yield path, entry
+
+    async def _only(self, action: str, steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
+        async for step in steps:
+            if isinstance(step, Change) and step.action == action:
+                if action == "copy":
+                    self._sizes[step.path] = step.entry.size
+                yield step
+
+    # ---- copies and deletes
+
+    def _ended(self, end: Ended) -> None:
+        path = end.name.removeprefix(self._folder)
+        size = self._sizes.pop(path)
+        if end.error is not None:
+            self._fail(path, size, end.error)
+        else:
+            self.owed.pop(path, None)
+            self.counts.update(files=1, bytes=end.size)
+
+    def _fail(self, path: str, size: int, error: DFSError) -> None:
+        if isinstance(error, Fenced):  # all further changes would be refused too
+            raise error
+        self._setup.observer.failed(self._folder + path, error)
+        concerns_the_name = isinstance(error, BadRequest | Forbidden | ChunkUnreadable | RequestFailed)
+        if concerns_the_name and not isinstance(error, ChunkUnreachable):
+            self._owe(path, size)
+        else:
+            self.obstacle = self.obstacle or error
+
+    def _owe(self, path: str, size: int) -> None:
+        if len(self.owed) < MAX_OWED or path in self.owed:
+            self.owed[path] = size
+        else:
+            self.obstacle = DFSError(f"more than {MAX_OWED} names were refused", "see the log of `dfs mirror run`")
+
+    async def _delete(self, paths: Paths) -> None:
+        """Delete these paths from the target.  A file that is as large as an owed one may be that file under its former
+        name, so it stays until then.
+        """
+        owed_sizes = {size for size in self.owed.values() if size > 0}
+
+        async def remove(change: Change) -> None:
+            if change.entry.size in owed_sizes:
+                return self._owe(change.path, DELETE)
+            try:
+                await self._route.remove(change)
+                self.counts["deleted"] += 1
+            except Unavailable:
+                raise
+            except DFSError as error:
+                self._fail(change.path, DELETE, error)
+
+        changes = self._last_copies.allowed(self._only("delete", self._compared(paths, delete=True)))
+        async for batch in batches(changes, self._setup.transfer.at_once):
+            await gather(self._setup.runtime.reactor, map(remove, batch))
+
+    async def _delete_leftovers(self) -> None:
+        """Delete the leftovers of an earlier mirror that the source is known to have deleted, and warn of the others.
+        None is deleted if they are most of the former copy, or if the source was put back.
+        """
+        found = await find_leftovers(self._route, self._source, self._folder, self._location)
+        kept = found.shared - self.counts["files"]  # new files do not make up for lost ones
+        if found.files <= kept and not self._mirror.is_confirmed_anew:
+
+            async def if_deleted(path: str) -> Entry | None:
+                entry = found.entries[path]
+                return entry if await was_deleted(self._route, self._client, self._folder, path, entry) else None
+
+            deleted = {path async for path, _ in self._looked_up(partial(_sorted, set(found.entries)), if_deleted)}
+            await self._delete(partial(_sorted, deleted))
+            for path in deleted:
+                found.discard(path)
+        if found.files:
+            message = f"{self._location.title} has {count(found.files, 'file')} that the source lacks"
+            self._setup.observer.warn(message, PRUNE_HINT)
+
+    # ---- the guard against a source that was emptied
+
+    async def _guard(self, vanished: Paths) -> Paths | None:
+        """Decide whether the deletes are a mass delete that is held back, and set ``held``.  Returns the paths that may
+        be deleted, if any.
+        """
+        if self._mirror.confirmed:
+            self._later = await self._changes(self._mirror.confirmed)
+        if self._later is None:
+            files = 0
+            async for path in vanished():
+                files += census.is_file(path)
+            if files and (await self._has_shrunk(vanished) or await self._is_emptied(vanished)):
+                self.held = files
+            return None if self.held else vanished
+
+        deleted, put = (_paths(self._later, kind) for kind in (ChangeKind.DELETED, ChangeKind.PUT))
+        self._lost = await _count_files(self._looked_up(partial(_sorted, deleted), self._location.lookup))
+        left = self._census.total() - sum(map(census.is_file, put))  # new files do not make up for lost ones
+        mass_delete = max(MASS_DELETE, left + 1) if left else 1  # an emptied folder is one, however small it was
+        if self._lost < mass_delete:
+            return vanished
+        self.held = self._lost
+        return partial(_without, vanished, deleted)
+
+    def _peak(self) -> tuple[int, int]:
+        """The most files that the folder had within a day, and when.  A slow `rm -r` spans several rounds."""
+        state = self._state
+        now_ms = self._mirror.round // 1000
+        is_valid = state.is_holding or 0 < state.peak_ms > now_ms - DAY_MS
+        return (state.peak, min(state.peak_ms, now_ms)) if is_valid else (state.files, now_ms)
+
+    async def _has_shrunk(self, vanished: Paths) -> bool:
+        """
+        Whether the folder has lost so many files that deletes must be held.  Once deletes are held, only the return of
+        the lost files counts.  New files do not make up for them.
+        """
+        left = self._census.total()
+        if self._state.is_holding and self._mirror.position:
+            former = self._client.at(self._moment(self._mirror.position))
+            kept = self._state.files
+            kept -= await _count_files(self._looked_up(vanished, partial(stored_entry, former, self._folder)))
+            left = min(left, kept)
+        return self._peak()[0] - left >= max(MASS_DELETE, left + 1)
+
+    async def _is_emptied(self, vanished: Paths) -> bool:
+        """Whether the folder has lost every file that it had at the last round.  That is so too if it was removed and
+        made again.
+        """
+        former = self._client.at(self._moment(self._mirror.position or self._mirror.round))
+        gone = vanished()
+        after = ""
+        had_any = not self._mirror.position
+        path = await anext(gone, None)
+        own = [self._folder + name for name in OWN_FILES]
+        delimiter = "" if self._folder else "/"  # the folder "" has only the files outside buckets
+        while True:
+            page = await former.folders.page(self._folder, delimiter=delimiter, after=after, limit=100)
+            if not page.files and not page.folders:
+                return had_any
+            for name in (each.name for each in page.files if not is_marker(each) and each.name not in own):
+                while path is not None and self._folder + path < name:
+                    path = await anext(gone, None)
+                if path is None or self._folder + path != name or not self._mirror.position:
+                    return False
+                had_any = True
+            after = max((*(each.name for each in page.files), *page.folders), key=str.encode)
+
+
+def _paths(changes: dict[str, ChangeKind], kind: ChangeKind) -> set[str]:
+    return {path for path, found in changes.items() if found is kind}
+
+
+async def _count_files(listing: Listing) -> int:
+    return (await census.take(listing)).total()
+
+
+async def _without(paths: Paths, spared: set[str]) -> AsyncIterator[str]:
+    async for path in paths():
+        if path not in spared:
+            yield path
+
+
+async def _sorted(paths: set[str]) -> AsyncIterator[str]:
+    for path in sorted(paths):
+        yield path

@@ -1,0 +1,42 @@
+"""Runs a mirror to its stored target, and tests a target for the leader.  `dfs serve` does both."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.client.backup.options import MirrorOptions, Setup
+from dfs.client.backup.probe import probe
+from dfs.client.backup.rounds.whole import MirrorRunner
+from dfs.client.results import RoundResult
+from dfs.runtime.errors import CommandFailed
+
+
+async def run_mirror(setup: Setup, options: MirrorOptions, machine: str = "") -> RoundResult:
+    """Run a mirror to the target of its options, or to the stored one if that is "".  The options' limit and interval
+    take the place of the stored ones.  Raises DFSError, CommandFailed, UsageError.
+
+    :param machine: that of the `dfs serve` which runs it.
+    """
+    if options.target:
+        return await MirrorRunner(setup, options).run()
+
+    async with setup.folder_cluster() as client:
+        opened = await client.mirrors.open_target(options.name, machine)
+    if opened.is_served and not machine:
+        hint = f"`dfs mirror list` shows how far it is, and `dfs mirror change {options.name} --now` ends its pause"
+        raise CommandFailed(f"`dfs serve` runs the mirror {options.name} already", hint)
+
+    target = opened.target
+    interval = options.interval
+    if interval is None and target.interval_ms is not None:
+        interval = target.interval_ms / 1000
+    options = evolve(options, target=target.address, limit=options.limit or target.limit or None, interval=interval)
+    return await MirrorRunner(setup.with_stored(target, opened.secrets), options).run()
+
+
+async def run_test(setup: Setup, number: int) -> None:
+    """Test the target that the leader keeps under this number, and give it the verdict.  Raises DFSError."""
+    async with setup.folder_cluster() as client:
+        opened = await client.mirrors.open_target("", test=number)
+        verdict = await probe(setup.with_stored(opened.target, opened.secrets), opened.prepares)
+        await client.mirrors.report_test(number, verdict)

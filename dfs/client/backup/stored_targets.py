@@ -1,0 +1,333 @@
+"""Sets up a mirror with a stored target: tests the target, decides whether it may be used, and words the result.  The
+command and the console only show what these calls return.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+from urllib.parse import urlsplit
+
+from attrs import evolve, field, frozen
+
+from dfs.client.admin.mirror_records import ALARM_AFTER, MirrorRecords, top_folders
+from dfs.client.folders import under
+from dfs.client.names import check_name
+from dfs.client.past.history import milliseconds
+from dfs.client.results import MirrorSetUp, TargetTest
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, FileExists, Unavailable, error_of
+from dfs.runtime.concurrency import pause
+
+S3 = "s3://"
+MIN_RATE_LIMIT = 10_000  # bytes a second
+DEFAULT_KEEP = 30 * 86400.0  # seconds for which a folder keeps replaced and deleted files
+MIN_KEEP = 86400.0
+FOLDER_ALARM_AFTER = 7 * 86400.0  # its disk is meant to be away
+TEST_TIMEOUT = 90.0
+TEST_POLL_INTERVAL = 0.5
+
+READABLE = "The service can read every file. To prevent that, add a mirror with --all and --encrypt."
+ENCRYPTED = "The files are encrypted, but their names and sizes stay visible."
+OLDER_KEY = (
+    "This key was made for a backup without encryption. A restore with it would accept such a backup in the place of "
+    "this one, and `age` cannot read its file. A new key has neither weakness."
+)
+KEEPS_PAST = {
+    True: "The target works, and keeps history.",
+    False: "The target works, but keeps no history: a file that is overwritten here is lost there too. "
+    "Turn on the bucket's versioning.",
+    None: "The target works. Its keys may not ask whether it keeps history, so check that the bucket has versioning.",
+}
+
+
+@frozen
+class Target:
+    """A place for a mirror's copy.
+
+    :ivar address: ``s3://BUCKET/PREFIX``, or the absolute path of a folder on a machine that runs `dfs serve`.
+    :ivar endpoint_url: of the S3 service.  "" is Amazon's.
+    :ivar region: for a service that needs one in its signatures.
+    :ivar machine: the one that has the folder.  By default it is the only one, or the caller's.
+    :ivar keep: seconds for which the folder keeps replaced and deleted files.  The default is 30 days.
+    :ivar limit: bytes a second.
+    :ivar interval: seconds between two rounds.  By default a busy folder gets one every 30 minutes.
+    """
+
+    address: str
+    endpoint_url: str = ""
+    access_key: str = ""
+    secret_key: str = field(default="", repr=False)
+    region: str = ""
+    machine: str = ""
+    keep: float | None = None
+    limit: int | None = None
+    interval: float | None = None
+
+
+def stored_form(target: Target) -> tuple[m.MirrorTarget, m.TargetSecrets]:
+    """Check a target, and split it into what the cluster shows and what it seals.  Raises BadRequest."""
+    words = target.endpoint_url, target.region, target.access_key, target.secret_key, target.machine
+    if not all(each.isprintable() and len(each.encode()) <= m.MAX_TARGET_WORD for each in words):
+        raise BadRequest("a key, a region or a URL of the target is too long, or has more than one line")
+    if not target.address.isprintable() or len(target.address.encode()) > m.MAX_MIRROR_TEXT:
+        raise BadRequest("the address of the target is too long, or has a character that cannot be printed")
+    if (target.limit or MIN_RATE_LIMIT) < MIN_RATE_LIMIT or min(target.interval or 0, target.keep or 0) < 0:
+        raise BadRequest("a time cannot be negative, and the limit is at least 10 kB a second")
+
+    if target.address.startswith("/"):
+        stored = _folder_form(target)
+    elif target.address.startswith(S3):
+        stored = _bucket_form(target)
+    else:
+        hint = "reach a second dfs cluster through its S3 address"
+        raise BadRequest(f"{target.address!r} is neither {S3}BUCKET/PREFIX nor the absolute path of a folder", hint)
+    interval_ms = None if target.interval is None else milliseconds(target.interval)
+    return evolve(stored, limit=target.limit or 0, interval_ms=interval_ms), m.TargetSecrets(target.secret_key.encode())
+
+
+def _folder_form(target: Target) -> m.MirrorTarget:
+    if target.endpoint_url or target.region or target.access_key or target.secret_key:
+        raise BadRequest("a folder takes no URL, region or keys", f"those are for a target that begins with {S3}")
+    if target.keep is not None and target.keep < MIN_KEEP:
+        raise BadRequest("a folder keeps replaced files for at least a day", "write the time as in 7d")
+    keep_ms = milliseconds(DEFAULT_KEEP if target.keep is None else target.keep)
+    return m.MirrorTarget(os.path.normpath(target.address), machine=target.machine, keep_ms=keep_ms)
+
+
+def _bucket_form(target: Target) -> m.MirrorTarget:
+    if target.machine or target.keep is not None:
+        raise BadRequest("only a folder has a machine and a time to keep files", "a bucket keeps them by its versions")
+    if not target.access_key:
+        raise BadRequest("a bucket needs an access key", "give it with --access-key")
+    if target.endpoint_url:
+        _check_endpoint(target.endpoint_url)
+    return m.MirrorTarget(target.address, target.endpoint_url, target.region, target.access_key)
+
+
+def _check_endpoint(text: str) -> None:
+    hint = "write it as in https://s3.example.com"
+    if "@" in text:  # it is shown in status
+        raise BadRequest("the URL of the service may not hold a user or a password", hint)
+    try:
+        url = urlsplit(text)
+    except ValueError:
+        url = urlsplit("")
+    if url.scheme not in ("http", "https") or not url.hostname:
+        raise BadRequest(f"{text!r} is not the URL of a service", hint)
+
+
+def _keeps(folder: m.MirrorTarget) -> str:
+    days = folder.keep_ms / 86_400_000
+    return f"The folder keeps replaced and deleted files for {days:g} day{'s' * (days != 1)}."
+
+
+def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -> TargetTest:
+    messages = [
+        f"The target works. {_keeps(target)}" if target.is_folder else KEEPS_PAST[verdict.keeps_past],
+        verdict.warning,
+    ]
+    if target.is_encrypted:
+        messages.append(ENCRYPTED)
+    elif not target.is_folder:
+        messages.append(READABLE)
+    return TargetTest(verdict.keeps_past, machine, verdict.owner.partition(" ")[2], tuple(filter(None, messages)))
+
+
+def _who_copies(name: str, machine: str) -> str:
+    if machine:
+        return f"`dfs serve` on {machine} does the copying, and `dfs mirror list` shows how far it is."
+    return f"This cluster has no `dfs serve`, so nothing is copied until you keep `dfs mirror run {name}` running."
+
+
+class MirrorTargets(MirrorRecords):
+    """The calls of ``fs.mirrors`` that test, store and change a target."""
+
+    async def test_target(self, target: Target, *, encrypt: bool = False) -> TargetTest:
+        """Test a target, and change nothing.  The `dfs serve` that would run the mirror does that, as its own user.
+
+        :param encrypt: as it would be given to :meth:`set_up`.  It only changes the advice.
+        :raises DFSError: the target cannot be used.
+        """
+        stored, secrets = stored_form(target)
+        machine, verdict = await self._test("", stored, secrets, prepares=False)
+        return _described(evolve(stored, is_encrypted=encrypt), machine, verdict)
+
+    def new_key(self, *, encrypt: bool = False) -> str:
+        """Make a backup key for :meth:`set_up`, so that it can be stored before a mirror uses it."""
+        from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
+
+        return chosen_key("", encrypt, self._context.runtime.entropy).line()
+
+    async def set_up(
+        self,
+        name: str,
+        target: Target,
+        *,
+        folder: str | None = None,
+        key: str = "",
+        encrypt: bool = False,
+        leave_out: Iterable[str] = (),
+        take_over: bool = False,
+        user: str = "",
+        alarm_after: float | None = None,
+        on_tested: Callable[[], None] | None = None,
+    ) -> MirrorSetUp:
+        """Test a target, and add a mirror to it, which `dfs serve` then runs.  If the test fails, nothing is added.
+        Show the ``messages`` of the result, and store its ``key`` in another place.
+
+        :param folder: the bucket to copy.  By default the mirror copies all buckets, and the users.
+        :param key: the backup key of an earlier mirror.  By default a new one is made.
+        :param encrypt: encrypt the files, their metadata and the settings.  Names and sizes stay visible.
+        :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
+        :param alarm_after: as for :meth:`add`.  The default is an hour, and for a folder seven days.
+        :param take_over: use the target although it holds the copy of another mirror.
+        :param on_tested: is called when the target has passed.  After an error before that, no mirror was added.
+        :raises FileExists: a mirror has this name, or the target holds the copy of another one.
+        """
+        from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
+
+        for text in (name, "-" if folder is None else folder, user or "-"):
+            check_name(text)
+        stored, secrets = stored_form(target)
+        left_out = top_folders(leave_out)
+        if folder is not None and (left_out or key or encrypt):
+            raise BadRequest("only a mirror of all buckets has a backup key, is encrypted, or leaves buckets out")
+        backup_key = None
+        if folder is None:
+            backup_key = chosen_key(key, encrypt, self._context.runtime.entropy)
+            if encrypt:
+                stored = evolve(stored, is_encrypted=True)
+                secrets = evolve(secrets, encryption=backup_key.mirror_key.encode())
+        if any(each.name == name for each in await self.list()):
+            raise FileExists(f"there is a mirror named {name} already", "choose another name, or change that one")
+
+        top = m.ALL_BUCKETS if folder is None else under(folder)
+        stored, test = await self._prepare(name, top, stored, secrets, take_over, is_new=True)
+        if on_tested:
+            on_tested()
+        if alarm_after is None:
+            alarm_after = FOLDER_ALARM_AFTER if stored.is_folder else ALARM_AFTER
+        new = m.NewMirror(top, user, milliseconds(alarm_after), backup_key.public_key if backup_key else b"")
+        await self._change(m.ConfigureMirror, name, new, stored, secrets, test.machine, left_out, ())
+        messages = *test.messages, _who_copies(name, test.machine)
+        if encrypt and backup_key and not backup_key.is_for_encryption:
+            messages += (OLDER_KEY,)
+        return MirrorSetUp(test, messages, backup_key.line() if backup_key else "")
+
+    async def target(self, name: str) -> Target | None:
+        """The stored target of a mirror without its secret, or None if it has none.  Raises FileNotFound."""
+        stored = (await self.find(name)).details.target
+        if stored is None:
+            return None
+        return Target(
+            stored.address,
+            stored.endpoint_url,
+            stored.access_key,
+            region=stored.region,
+            machine=stored.machine,
+            keep=stored.keep_ms / 1000 if stored.is_folder else None,
+            limit=stored.limit or None,
+            interval=None if stored.interval_ms is None else stored.interval_ms / 1000,
+        )
+
+    async def set_target(
+        self, name: str, target: Target, *, take_over: bool = False, new_disk: bool = False
+    ) -> tuple[str, ...]:
+        """Test a target and store it for a mirror that exists, for example to change its keys.  What the target has is
+        not copied again.  If the test fails, nothing changes.  Returns sentences for the owner.
+
+        :param target: without a ``secret_key``, the stored one stays, if the service and the access key do.
+        :param take_over: as for :meth:`set_up`.
+        :param new_disk: prepare the disk that is mounted at the mirror's folder now.  Otherwise that folder is neither
+            tested nor touched, so its disk may be away.
+        """
+        found = await self.find(name)
+        stored, secrets = stored_form(target)
+        if (former := found.details.target) is not None:
+            stored = evolve(stored, is_encrypted=former.is_encrypted)
+            if former.is_folder and stored.address == former.address and stored.machine in ("", former.machine):
+                stored = evolve(stored, machine=former.machine, folder_id=former.folder_id)
+                if not (new_disk or take_over):
+                    await self._store_untested(found, stored, former)
+                    return (_keeps(stored),)
+        stored, test = await self._prepare(name, found.mirror.folder, stored, secrets, take_over, is_new=False)
+        await self._change(m.ConfigureMirror, name, None, stored, secrets, test.machine, (), ())
+        return *test.messages, _who_copies(name, test.machine)
+
+    async def copy_now(self, name: str) -> None:
+        """Have `dfs serve` begin a round of this mirror within seconds, instead of after its pause.  It does not wait
+        for the round.  Raises BadRequest if the mirror has no stored target, or `dfs serve` does not run it.
+        """
+        found = await self.find(name)
+        if found.details.target is None:
+            hint = "to end its pause, restart its `dfs mirror run`, or the `dfs serve` that has it as --mirror"
+            raise BadRequest(f"the mirror {name} has no stored target", hint)
+        if not found.details.machine:
+            raise BadRequest(f"`dfs serve` does not run the mirror {name}", "start its `dfs mirror run` again")
+        await self._store_untested(found, found.details.target, found.details.target)
+
+    async def _store_untested(self, found: m.MirrorLag, target: m.MirrorTarget, former: m.MirrorTarget) -> None:
+        """Store settings for the same place, which makes `dfs serve` start the mirror anew.  A consent to take the
+        place over stays until a round has used it.
+        """
+        is_consent_unused = found.mirror.position <= found.details.edition
+        target = evolve(target, former_owner=former.former_owner if is_consent_unused else "")
+        name = found.mirror.name
+        await self._change(m.ConfigureMirror, name, None, target, m.TargetSecrets(), found.details.machine, (), ())
+
+    async def leave_out(self, name: str, buckets: Iterable[str] = (), *, include: Iterable[str] = ()) -> None:
+        """Have a mirror of all buckets leave some out, or ``include`` them again.  The target keeps what it has of a
+        bucket that is left out.  ``/`` stands for the files outside buckets.
+        """
+        await self._change(
+            m.ConfigureMirror, name, None, None, m.TargetSecrets(), "", top_folders(buckets), top_folders(include)
+        )
+
+    async def _prepare(
+        self, name: str, folder: str, target: m.MirrorTarget, secrets: m.TargetSecrets, take_over: bool, is_new: bool
+    ) -> tuple[m.MirrorTarget, TargetTest]:
+        """Test a target for the mirror ``name`` of ``folder``, and complete it with what the test has found."""
+        machine, verdict = await self._test("" if is_new else name, target, secrets, prepares=True)
+        test = _described(target, machine, verdict)
+
+        cluster = (await self._context.ask(m.GetStatus(), m.Status)).cluster_id.hex()
+        is_foreign = verdict.owner and (verdict.owner, verdict.owner_folder) != (f"{cluster} {name}", folder)
+        if is_foreign:
+            if not take_over:
+                whose = "this cluster" if verdict.owner.startswith(cluster) else "another cluster"
+                hint = "choose another target; or restore what you need from it first, and then give --take-over"
+                raise FileExists(f"{target.address} holds the copy of the mirror {test.holds} of {whose}", hint)
+            target = evolve(target, former_owner=verdict.owner)
+        return evolve(target, machine=machine if target.is_folder else "", folder_id=verdict.folder_id), test
+
+    async def _test(
+        self, name: str, target: m.MirrorTarget, secrets: m.TargetSecrets, prepares: bool
+    ) -> tuple[str, m.TargetVerdict]:
+        """Have a target tested.  Returns the machine that did it, and the verdict.  Raises DFSError if it fails."""
+        runtime = self._context.runtime
+        request = m.TestTarget(int.from_bytes(runtime.entropy(8)) | 1, name, target, secrets, prepares)
+        end = runtime.reactor.seconds() + TEST_TIMEOUT
+        while (state := await self._context.ask(request, m.TargetTestState)).is_served and state.verdict is None:
+            if runtime.reactor.seconds() > end:
+                who = f"`dfs serve` on {state.machine} has not" if state.machine else "no `dfs serve` has"
+                hint = "check that it runs, and has the version of this command"
+                raise Unavailable(f"{who} tested {target.address} within {TEST_TIMEOUT:.0f} seconds", hint)
+            await pause(runtime.reactor, TEST_POLL_INTERVAL)
+
+        verdict = state.verdict or await self._probe(target, await self._completed(name, target, secrets), prepares)
+        if (refusal := verdict.refusal) is not None:
+            raise error_of(refusal.code, refusal.message, refusal.hint)
+        return state.machine, verdict
+
+    async def _completed(self, name: str, target: m.MirrorTarget, given: m.TargetSecrets) -> m.TargetSecrets:
+        """The secrets for a test in this process, with the stored ones in the place of those that were not given."""
+        if name and (await self.find(name)).details.target is not None:
+            stored = await self.open_target(name)
+            given = m.completed_secrets(given, target, stored.secrets, stored.target)
+        m.check_secrets(given, target)
+        return given
+
+    async def _probe(self, target: m.MirrorTarget, secrets: m.TargetSecrets, prepares: bool) -> m.TargetVerdict:
+        """Test a target in this process.  ``Mirrors`` provides this, because it may import dfs.client.sync."""
+        raise NotImplementedError

@@ -1,1 +1,0 @@
-"""Tests of dfs.client.sync.mirror."""
