@@ -7,6 +7,7 @@ import os
 
 from attrs import evolve
 
+from dfs.cli.admin.meta import strength
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.config import Node, free_ports
 from dfs.cli.cluster.join import client_of, let_in
@@ -19,7 +20,6 @@ from dfs.cli.cluster.lifecycle import (
     wait_serving,
 )
 from dfs.cli.cluster.processes import running_pid, stop
-from dfs.cli.commands.meta import strength
 from dfs.cli.connect import cluster_folder
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json

@@ -13,11 +13,11 @@ from typing import Any
 
 from attrs import evolve
 
+from dfs.cli.admin import status as cluster_status
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.cluster.join import let_in_the_rest
 from dfs.cli.cluster.processes import died, kill, running_pid, start, started, stop, wait_for_killed
-from dfs.cli.commands import status as cluster_status
 from dfs.cli.connect import LOCK_FILE, cluster_folder, is_served_disk, key_login, no_cluster, save_admin
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, table

@@ -10,8 +10,8 @@ from functools import partial
 from attrs import evolve
 
 from dfs.cli import flags
+from dfs.cli.admin.user import read_secret_key
 from dfs.cli.command import Parser
-from dfs.cli.commands.user import read_secret_key
 from dfs.cli.connect import folder_login, meta_addresses, open_client
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.sync import Printer, service_flags, transfer_options

@@ -10,8 +10,8 @@ from functools import partial
 from attrs import asdict
 
 from dfs.cli import flags
+from dfs.cli.admin.status import folder_title
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.status import folder_title
 from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.mirror.clusters import AGAIN, check_sides, name_flag, parse_place, setup_of, transfer_flags

@@ -10,8 +10,8 @@ from typing import Any
 from attrs import asdict
 
 from dfs.cli import flags
+from dfs.cli.admin.status import folder_title, mirror_line
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.status import folder_title, mirror_line
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import name_flag, read_secret

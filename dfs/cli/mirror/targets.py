@@ -9,8 +9,8 @@ import re
 from attrs import evolve
 
 from dfs.cli import flags
+from dfs.cli.admin.status import folder_title
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.status import folder_title
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import name_flag, read_secret

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from attrs import evolve, field, frozen
 
-from dfs.cli.commands.install import quoted
+from dfs.cli.admin.install import quoted
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import unit_syntax as syntax
 from dfs.cli.serve.unit_syntax import Directive, Word

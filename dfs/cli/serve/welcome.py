@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from attrs import evolve
 
-from dfs.cli.commands.status import advice_lines, problem_lines, witness_lines
+from dfs.cli.admin.status import advice_lines, problem_lines, witness_lines
 from dfs.cli.output import printable
 from dfs.health import Health, Tone, Verdict
 from dfs.health.advice import use_small_machine

@@ -22,12 +22,12 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import fake_runtime
+from dfs.cli.admin.init import init
 from dfs.cli.cluster import change as changing
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster import lifecycle
 from dfs.cli.cluster.lifecycle import alone, changed_settings, lay_out, start_nodes, wait_serving
 from dfs.cli.cluster.processes import command_line, died, exit_message, running_pid, signal_and_wait, started
-from dfs.cli.commands.init import init
 from dfs.cli.connect import meta_addresses, settings_of
 from dfs.cli.errors import CommandFailed
 from dfs.cli.main import call

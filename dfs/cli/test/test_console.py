@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.console import remote_url, tunnel_notes
+from dfs.cli.admin.console import remote_url, tunnel_notes
 from dfs.gateway.console.tokens import Token
 
 TICKET = Token("DFS0", "20260101", 100, 7)

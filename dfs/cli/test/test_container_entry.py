@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.endpoint import Endpoint
+from dfs.cli.admin.endpoint import Endpoint
 from dfs.cli.parse import parse
 from dfs.cli.serve.command import gateway_addresses_of
 from dfs.serve import mounts, volumes

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import InlineThreads
-from dfs.cli.commands.exposure import exposure, exposure_lines
+from dfs.cli.admin.exposure import exposure, exposure_lines
 from dfs.cli.connect import flag
 from dfs.cli.files.download import parse_paths
 from dfs.cli.main import call

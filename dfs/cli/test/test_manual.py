@@ -7,7 +7,7 @@ from io import StringIO
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.manual import read
+from dfs.cli.admin.manual import read
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.cli.test.test_named_commands import product_texts, texts_in

@@ -48,7 +48,7 @@ READERS = {
     "metaserver/options": ("dfs-meta",),
     "gateway/tap": ("dfs-gateway",),
     "runtime/daemon": ("dfs-meta", "dfs-chunk", "dfs-gateway"),
-    "cli/commands/install": ("init|dfs-meta|dfs-chunk|dfs-gateway",),  # it also writes the units of all three
+    "cli/admin/install": ("init|dfs-meta|dfs-chunk|dfs-gateway",),  # it also writes the units of all three
     # Servers answer commands with these.
     "metaserver/access/own_keys": ("user",),
     "metaserver/apply/cluster/users": ("user",),

@@ -4,7 +4,7 @@ import io
 import sys
 from argparse import Namespace
 
-from dfs.cli.commands import notify
+from dfs.cli.admin import notify
 from dfs.cli.errors import UsageError
 from dfs.cli.test.test_history import HistoryCase
 from dfs.protocol.messages import Delivery, EventId, NotifyTarget, PollNotifications

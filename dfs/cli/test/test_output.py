@@ -18,7 +18,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import InlineThreads
 from dfs.cli import output
-from dfs.cli.commands import status
+from dfs.cli.admin import status
 from dfs.cli.connect import flag
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.files import download, namespace, upload

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.tap import Options
 from dfs.cli import first_key, minio_environment
-from dfs.cli.commands.login import new_login
+from dfs.cli.admin.login import new_login
 from dfs.cli.connect import settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import key_file
@@ -142,8 +142,8 @@ def readers() -> dict[str, Reader]:
             {"MINIO_A": "a", "MINIO_B": "b"},
         ),
         "login file": Reader("client/logins", LINE, logins.given, ANN),
-        "login on stdin": Reader("cli/commands/login", LINE, lambda _: new_login(parse(["login"])), ANN),
-        "login to show": Reader("cli/commands/login", LINE, lambda _: new_login(parse(["login", "--s3"])), ANN),
+        "login on stdin": Reader("cli/admin/login", LINE, lambda _: new_login(parse(["login"])), ANN),
+        "login to show": Reader("cli/admin/login", LINE, lambda _: new_login(parse(["login", "--s3"])), ANN),
         "invitation": Reader(
             "cli/serve/command", invitation_line(INVITATION), lambda _: parse_invitation(read_invitation()), INVITATION
         ),
@@ -154,18 +154,18 @@ def readers() -> dict[str, Reader]:
         "certificate": Reader(
             "gateway/certificate", own.decode().strip(), lambda path: bool(certificate.from_files(path, path)), True
         ),
-        "authority": Reader("cli/commands/sso", authority.authorities(ring).decode().strip(), trusted, 1),
+        "authority": Reader("cli/admin/sso", authority.authorities(ring).decode().strip(), trusted, 1),
         # JSON has no notes, and a secret may begin with #.
-        "policy": Reader("cli/commands/user", json.dumps(POLICY, indent=2), policy, POLICY, False),
+        "policy": Reader("cli/admin/user", json.dumps(POLICY, indent=2), policy, POLICY, False),
         "first secret": Reader("cli/first_key", secret, first_secret, secret, False),
         "MinIO's password": Reader("cli/minio_environment", secret, minio_password, secret, False),
-        "secret of a new user": Reader("cli/commands/user", secret, lambda _: chosen_secret("add"), secret, False),
-        "secret of a new key": Reader("cli/commands/user", secret, lambda _: chosen_secret("key"), secret, False),
+        "secret of a new user": Reader("cli/admin/user", secret, lambda _: chosen_secret("add"), secret, False),
+        "secret of a new key": Reader("cli/admin/user", secret, lambda _: chosen_secret("key"), secret, False),
         "secret of a provider": Reader(
-            "cli/commands/sso", secret, lambda path: before(*SSO, "--secret-file", path).secret, secret, False
+            "cli/admin/sso", secret, lambda path: before(*SSO, "--secret-file", path).secret, secret, False
         ),
         "token": Reader(
-            "cli/commands/notify", "#token",
+            "cli/admin/notify", "#token",
             lambda _: before("notify", "add", "http://127.0.0.1/", "--name", "app", "--token", "-").token, "#token",
             False,
         ),

@@ -25,7 +25,7 @@ from typing import Any, NoReturn
 
 from twisted.logger import globalLogBeginner
 
-import dfs.cli.commands
+import dfs.cli.admin
 import dfs.cli.files
 from dfs.cli.main import main
 from dfs.cli.serve.launcher import SHARED_MODULES, prepare_for_sharing
@@ -39,7 +39,7 @@ PR_SET_MM, PR_SET_MM_MAP = 35, 14
 
 for _name in ("dfs.cli.serve.command", *SHARED_MODULES):
     import_module(_name)  # else each fork would import anew what it needs
-for _room in (dfs.cli.commands, dfs.cli.files):
+for _room in (dfs.cli.admin, dfs.cli.files):
     for _module in iter_modules(_room.__path__, f"{_room.__name__}."):
         import_module(_module.name)
 

@@ -8,8 +8,8 @@ from typing import Any
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.erasing import Holders, steps
-from dfs.cli.commands.fsck import advice, closing
+from dfs.cli.admin.erasing import Holders, steps
+from dfs.cli.admin.fsck import advice, closing
 from dfs.client.admin.check import Damage, DeepCheck, Finding
 from dfs.client.admin.fsck import Report
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample

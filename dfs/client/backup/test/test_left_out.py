@@ -2,7 +2,7 @@
 
 import os
 
-from dfs.cli.commands.status import mirror_line
+from dfs.cli.admin.status import mirror_line
 from dfs.cli.errors import UsageError
 from dfs.client.backup.test.test_whole import WholeCase
 from dfs.client.errors import BadRequest, FileNotFound

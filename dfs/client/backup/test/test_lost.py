@@ -6,7 +6,7 @@ from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.fsck import fsck
+from dfs.cli.admin.fsck import fsck
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
 from dfs.client.backup.test.test_rounds import MirrorCase

@@ -11,7 +11,7 @@ from attrs import asdict
 from twisted.internet.defer import CancelledError
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.status import mirror_line
+from dfs.cli.admin.status import mirror_line
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import clusters as command
 from dfs.cli.mirror import targets

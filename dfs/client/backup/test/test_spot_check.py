@@ -6,7 +6,7 @@ from collections import Counter
 from twisted.internet.defer import CancelledError
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.status import mirror_line
+from dfs.cli.admin.status import mirror_line
 from dfs.client.backup import check
 from dfs.client.backup.mirrors import Target
 from dfs.client.backup.rounds import spot_check

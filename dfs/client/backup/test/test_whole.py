@@ -9,8 +9,8 @@ from pathlib import Path
 from attrs import evolve
 from twisted.internet.defer import CancelledError
 
-from dfs.cli.commands import audit
-from dfs.cli.commands.status import unprotected_lines
+from dfs.cli.admin import audit
+from dfs.cli.admin.status import unprotected_lines
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import clusters as command
 from dfs.client.api import ClientOptions, connect

@@ -21,7 +21,7 @@ from twisted.python.monkey import MonkeyPatcher
 from twisted.trial.reporter import TestResult
 from twisted.trial.runner import TestLoader
 
-from dfs.cli.commands.status import problem_lines
+from dfs.cli.admin.status import problem_lines
 from dfs.disk.file_systems import MERGERFS, Mount, risk_of
 from dfs.health import Problem
 from dfs.health.assessment import assess, unreachable

@@ -1,6 +1,6 @@
 """`dfs fsck` right after a recovery, when the metadata does not know yet where the added files lie."""
 
-from dfs.cli.commands.fsck import closing
+from dfs.cli.admin.fsck import closing
 from dfs.client.admin import fsck
 from dfs.client.admin.check import Damage
 from dfs.metaserver.leader import inventories

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from dfs.cli.commands.status import health_document, witness_lines
+from dfs.cli.admin.status import health_document, witness_lines
 from dfs.cli.serve import welcome
 from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.levels import LEVEL_8, WITNESS_LEVEL

@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 
 from attrs import frozen
 
+from dfs.cli.admin.endpoint import best_url, is_here
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.endpoint import best_url, is_here
 from dfs.cli.connect import cluster_folder, read_cluster_file
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, printable

@@ -13,8 +13,8 @@ from typing import Any
 from attrs import asdict
 
 from dfs.cli import flags
+from dfs.cli.admin.status import disk_line
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.status import disk_line
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.status import bad_disks, failed_servers

@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands import node
-from dfs.cli.commands import rebalance as moves
+from dfs.cli.admin import node
+from dfs.cli.admin import rebalance as moves
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
 from dfs.client.api import Client

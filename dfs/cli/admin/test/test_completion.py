@@ -8,7 +8,7 @@ import subprocess
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from dfs.cli.commands.completion import SCRIPTS
+from dfs.cli.admin.completion import SCRIPTS
 from dfs.cli.complete import MAX_COMPLETIONS, collect, question
 from dfs.cli.test.fake_cluster import FakeCluster
 

@@ -9,7 +9,7 @@ from attrs import evolve
 from prometheus_client.parser import text_string_to_metric_families
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.top import quantile, rates, show
+from dfs.cli.admin.top import quantile, rates, show
 from dfs.client.admin.prometheus import exposition
 from dfs.client.errors import FileNotFound
 from dfs.protocol.counters import Durations, RequestCounters

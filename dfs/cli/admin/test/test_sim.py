@@ -9,7 +9,7 @@ import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.sim import asked_for
+from dfs.cli.admin.sim import asked_for
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
 from dfs.simulation.runs.run import Run

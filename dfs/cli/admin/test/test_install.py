@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver import tap as chunk_tap
 from dfs.chunkserver.tap import Options as ChunkOptions
-from dfs.cli.commands.init import make_key, prepare
-from dfs.cli.commands.install import units_of
+from dfs.cli.admin.init import make_key, prepare
+from dfs.cli.admin.install import units_of
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.metaserver import options as meta_options

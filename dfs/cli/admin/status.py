@@ -8,10 +8,10 @@ from typing import Any
 
 from attrs import asdict, evolve
 
+from dfs.cli.admin.disk_stats import disks_document, stats_lines
+from dfs.cli.admin.exposure import exposure, exposure_lines
+from dfs.cli.admin.meta import backup_document
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.disk_stats import disks_document, stats_lines
-from dfs.cli.commands.exposure import exposure, exposure_lines
-from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
 from dfs.cli.output import count, print_json, printable, show_time, table
 from dfs.client import logins, outage_file

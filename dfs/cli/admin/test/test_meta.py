@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.meta import ACTIONS, document, listing, strength
+from dfs.cli.admin.meta import ACTIONS, document, listing, strength
 from dfs.cli.parse import parse
 from dfs.client.admin.members import MemberExists, NoSuchMember
 from dfs.client.errors import BadRequest, DFSError, Unavailable

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import fake_runtime
-from dfs.cli.commands import disk_key
+from dfs.cli.admin import disk_key
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.disk.keys import DiskKeys, key_id

@@ -11,9 +11,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from dfs.cli import flags
+from dfs.cli.admin.erasing import erasing_lines
+from dfs.cli.admin.status import cluster_flags, disk_line
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.erasing import erasing_lines
-from dfs.cli.commands.status import cluster_flags, disk_line
 from dfs.cli.output import Bar, count, print_json, printable
 from dfs.client.admin.check import Damage, Finding
 from dfs.client.admin.fsck import CORRUPT, Report

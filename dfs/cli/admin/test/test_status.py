@@ -12,8 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs import __version__
 from dfs.chunkserver.reports import heartbeat
-from dfs.cli.commands import status as command
-from dfs.cli.commands.status import show, stored
+from dfs.cli.admin import status as command
+from dfs.cli.admin.status import show, stored
 from dfs.cli.connect import settings_of
 from dfs.cli.parse import parse
 from dfs.client.admin.monitor import gather_facts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.rebuild import chunk_addresses, closing, document, lines, summary
+from dfs.cli.admin.rebuild import chunk_addresses, closing, document, lines, summary
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.client.rebuild.rebuild import Report

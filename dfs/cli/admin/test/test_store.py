@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import fake_runtime, put
 from dfs.chunkserver.test.packed import bytes_of, open_packed, ref
-from dfs.cli.commands import store
-from dfs.cli.commands.store import replicas
+from dfs.cli.admin import store
+from dfs.cli.admin.store import replicas
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.disk.real import RealDisk

@@ -14,9 +14,9 @@ from contextlib import suppress
 
 from attrs import evolve
 
+from dfs.cli.admin.endpoint import Endpoint, find_endpoint
+from dfs.cli.admin.user import describe, rights, s3_exports, secrets
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.endpoint import Endpoint, find_endpoint
-from dfs.cli.commands.user import describe, rights, s3_exports, secrets
 from dfs.cli.connect import cluster_folder, folder_login, key_login, meta_addresses, open_client, read_cluster_file
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable, show_time

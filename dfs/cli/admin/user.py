@@ -12,9 +12,9 @@ from typing import Any
 from attrs import asdict
 
 from dfs.cli import flags
+from dfs.cli.admin.rights import GROUP, WHY
+from dfs.cli.admin.status import AT_REST, OPEN
 from dfs.cli.command import Action, Command, Parser
-from dfs.cli.commands.rights import GROUP, WHY
-from dfs.cli.commands.status import AT_REST, OPEN
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.users import Users, parse_policy, show_permits, show_rule

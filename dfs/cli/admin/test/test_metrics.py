@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.server import Site
 
-from dfs.cli.commands.metrics import MetricsPage
+from dfs.cli.admin.metrics import MetricsPage
 from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import exposition
 from dfs.client.admin.status import status

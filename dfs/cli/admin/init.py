@@ -11,8 +11,8 @@ from collections.abc import Callable
 from attrs import evolve
 
 from dfs.cli import flags
+from dfs.cli.admin.install import META_PORT, address, check_hosts, member_count, write_folders
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.install import META_PORT, address, check_hosts, member_count, write_folders
 from dfs.cli.connect import given_settings, save_admin, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json

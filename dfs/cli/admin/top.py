@@ -12,8 +12,8 @@ from typing import Any
 from attrs import asdict, frozen
 
 from dfs.cli import flags
+from dfs.cli.admin.status import leader_line, repair
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.status import leader_line, repair
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.monitor import Monitor, Snapshot
 from dfs.client.errors import Unavailable

@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.whatif import _uploads, metadata_loss, whatif
+from dfs.cli.admin.whatif import _uploads, metadata_loss, whatif
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.cli.serve.retire import meant
