@@ -83,7 +83,7 @@ def refuse(message: str, code: int = 2) -> NoReturn:
 
 
 def has_disk(folder: str) -> bool:
-    from dfs.runtime.local_cluster import DISK_FILE
+    from dfs.runtime.disk_names import DISK_FILE
 
     return os.path.exists(f"{folder}/{DISK_FILE}")
 
@@ -108,7 +108,7 @@ def disk_in(volume: str) -> str:
     folders that were prepared for MinIO; otherwise the volume itself.
     """
     from dfs.cli.minio_command import prepared_buckets
-    from dfs.runtime.local_cluster import BESIDE_MINIO
+    from dfs.runtime.disk_names import BESIDE_MINIO
 
     inner = f"{volume}/{BESIDE_MINIO}"
     return inner if os.path.isdir(inner) or prepared_buckets(volume) is not None else volume
@@ -118,7 +118,7 @@ def ask_for_buckets(folders: Sequence[str]) -> None:
     """Have the server create a bucket for each empty folder that was prepared for MinIO beside these disks."""
     from dfs.cli.minio_command import prepared_buckets
     from dfs.cli.minio_environment import BUCKETS
-    from dfs.runtime.local_cluster import BESIDE_MINIO
+    from dfs.runtime.disk_names import BESIDE_MINIO
 
     volumes = [os.path.dirname(each) for each in folders if os.path.basename(each) == BESIDE_MINIO]
     if names := ",".join(name for volume in volumes for name in prepared_buckets(volume) or ()):
@@ -132,7 +132,7 @@ def minio_folder() -> str:
 
 
 def refuse_minio_data(folders: Sequence[str]) -> None:
-    from dfs.runtime.local_cluster import BESIDE_MINIO
+    from dfs.runtime.disk_names import BESIDE_MINIO
     from dfs.serve.system import MINIO_FOLDER
 
     if all(os.path.isdir(f"{folder}/{MINIO_FOLDER}") for folder in folders):

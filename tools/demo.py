@@ -22,7 +22,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, TypeVar
 
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.disk_names import disk_of
 
 T = TypeVar("T")
 

@@ -22,7 +22,7 @@ from bench.chaos.cluster import FULL_READ, Cluster, Machine
 from bench.chaos.rot import flip_bits
 from bench.lab.disks import LoopDisk
 from bench.lab.network import HOSTS
-from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.runtime.disk_names import CHUNKS, METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.test.harness import require
 

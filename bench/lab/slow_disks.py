@@ -28,7 +28,7 @@ from dfs.gateway.notify.test.receiver import Receiver
 from dfs.metaserver.cluster.slow_disks import ALARM_AFTER
 from dfs.metaserver.config import MetaConfig
 from dfs.raft import compaction
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.disk_names import disk_of
 from dfs.test.functional.served import Traffic
 from dfs.test.harness import pause
 

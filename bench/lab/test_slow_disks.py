@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bench.lab import slow_disks
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.disk_names import disk_of
 
 
 class SlowDiskTests(slow_disks.SlowDisksCase):

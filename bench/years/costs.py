@@ -22,7 +22,7 @@ from attrs import frozen
 from bench.sides.side import BUCKET
 from bench.years.phantoms import PhantomDfs
 from bench.years.stand_in import Count, read_counts
-from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.runtime.disk_names import CHUNKS, METADATA
 from dfs.runtime.units import parse_size
 from dfs.test.harness import pause, require
 

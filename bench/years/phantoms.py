@@ -41,7 +41,7 @@ from dfs.metaserver.tables.name_row import NameRow, copy_of
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, Head, ReplicaRecord
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import Scheme, is_shard
-from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.runtime.disk_names import CHUNKS, METADATA
 from dfs.test.harness import wait
 
 SCHEME = Scheme(4, 2)

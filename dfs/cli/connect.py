@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from dfs.cli.errors import CommandFailed
 from dfs.codec.text import text_of
 from dfs.runtime import local_cluster
+from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import SettingError
 from dfs.runtime.options import DISK_KEY_FILE, META, SHARED
 from dfs.runtime.settings import Setting, Settings, resolve
@@ -224,7 +225,7 @@ def meta_addresses(
 
 def is_served_disk(folder: str) -> bool:
     """Whether the folder is a disk of `dfs serve`."""
-    return os.path.exists(os.path.join(folder, local_cluster.DISK_FILE))
+    return os.path.exists(os.path.join(folder, DISK_FILE))
 
 
 def disk_addresses(folder: str) -> list[str]:
@@ -236,7 +237,7 @@ def disk_addresses(folder: str) -> list[str]:
         return list(admin.meta)
     if not os.path.exists(os.path.join(folder, local_cluster.KEY_FILE)):
         raise CommandFailed(f"{folder} is no longer part of a cluster", "name another disk", 2)
-    with suppress(OSError, ValueError, KeyError), open(os.path.join(folder, local_cluster.DISK_FILE), "rb") as file:
+    with suppress(OSError, ValueError, KeyError), open(os.path.join(folder, DISK_FILE), "rb") as file:
         return list(json.load(file)["notes"]["members"].values())  # an encrypted disk has no login
     raise CommandFailed(f"{folder} belongs to another user", "use sudo, or run `dfs login` and leave out --dir", 7)
 

@@ -17,7 +17,7 @@ from dfs.cli.serve.command import SERVE
 from dfs.client.names import is_bucket_name
 from dfs.disk.clutter import is_clutter
 from dfs.protocol.messages.safety import MAX_LABELS
-from dfs.runtime.local_cluster import BESIDE_MINIO
+from dfs.runtime.disk_names import BESIDE_MINIO
 
 RANGE = re.compile(r"\{(\d+)\.\.\.(\d+)\}")
 ADDRESS_FLAGS = {"--address": "--gateway", "--console-address": "--console"}

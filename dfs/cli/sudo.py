@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterable
 from contextlib import suppress
 
-from dfs.runtime.local_cluster import DISK_FILE
+from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.service_unit import service_user
 
 

@@ -18,8 +18,9 @@ from dfs.client.errors import LocalFileError
 from dfs.codec.text import text_of
 from dfs.protocol.messages import Status
 from dfs.protocol.security.logins import Login as Login
+from dfs.runtime.disk_names import disk_of
 from dfs.runtime.errors import SettingError
-from dfs.runtime.local_cluster import DEFAULT_FOLDER, disk_of
+from dfs.runtime.local_cluster import DEFAULT_FOLDER
 
 ADMIN_FILE = "admin.login"
 """In the folder of a local cluster."""

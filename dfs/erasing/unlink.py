@@ -16,7 +16,7 @@ from dfs.erasing import rule
 from dfs.erasing.gate import ErasurePermit
 from dfs.erasing.proofs import DiscardedFolder, DiskKey, MemberFolder
 from dfs.erasing.rule import Verdict
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 
 DISCARDED = f"{METADATA}.discarded"
 """The name of a member's folder while it is being deleted.  What a crash leaves of it must not look like a member."""

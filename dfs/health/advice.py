@@ -33,7 +33,7 @@ from dfs.protocol.messages.space import Remedy, TrashCause
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.container import CONTAINER, POD
-from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA, is_metadata_disk
+from dfs.runtime.disk_names import BESIDE_MINIO, METADATA, is_metadata_disk
 from dfs.runtime.units import format_size
 
 MAX_COMMANDS = 5

@@ -11,7 +11,7 @@ from dfs.health.layout import Disk, Layout, Member
 from dfs.health.words import joined
 from dfs.protocol.messages import ServeLine
 from dfs.runtime.container import CONTAINER, POD
-from dfs.runtime.local_cluster import is_metadata_disk
+from dfs.runtime.disk_names import is_metadata_disk
 
 UNKNOWN_KEY_FILE = "KEY_FILE"
 BESIDE_SERVE = "Type it as the user of `dfs serve`, or as one with sudo beside a service. dfs need not be stopped."

@@ -20,7 +20,7 @@ from dfs.protocol.messages import ChunkServerInfo, DiskInfo, DiskLabel, MemberIn
 from dfs.protocol.messages.health import DiskStats
 from dfs.protocol.values import NodeState
 from dfs.runtime.container import POD
-from dfs.runtime.local_cluster import disk_of, disk_path, is_metadata_disk, is_witness, machine_of
+from dfs.runtime.disk_names import disk_of, disk_path, is_metadata_disk, is_witness, machine_of
 
 MAX_NAMED = 3  # in one sentence
 

@@ -17,7 +17,7 @@ from dfs.health.answer import Advice, Problem, Tone
 from dfs.health.words import joined, listed, sentence_of, too_few_answer
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ProblemKind, ServeOutage
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 
 NOT_SERVED = "No file can be read or stored."
 MAY_LOSE = "It deletes no file. The latest renames, deletes and changes of users or settings may be lost."

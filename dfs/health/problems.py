@@ -31,7 +31,7 @@ from dfs.health.words import HOUR, count, joined, listed, rounded, sentence_of, 
 from dfs.protocol.messages import Alarm, Remedy, TrashCause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import is_metadata_disk, is_witness
+from dfs.runtime.disk_names import is_metadata_disk, is_witness
 from dfs.runtime.units import format_size
 
 OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METADATA_DAMAGED)

@@ -59,10 +59,10 @@ from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.node import RaftNode
 from dfs.raft.run_loop import SPIN_DOWN_SECONDS
+from dfs.runtime.disk_names import disk_of, is_witness
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.listening import server_endpoint
-from dfs.runtime.local_cluster import disk_of, is_witness
 from dfs.runtime.timeout import deadline
 
 _log = Logger()

@@ -27,8 +27,8 @@ from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongClust
 from dfs.raft.storage.identity import Identity, check_identity, check_members
 from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import open_storage
+from dfs.runtime.disk_names import disk_of
 from dfs.runtime.errors import SettingError
-from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.supervisor import OTHERS_GO_ON, OTHERS_PUT_BACK
 
 

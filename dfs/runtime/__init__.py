@@ -28,7 +28,8 @@
     options.py         the table of settings
     units.py           parsing and formatting sizes and durations
     paths.py           refuses a remote path where a local one is needed
-    local_cluster.py   the file that `dfs cluster up` writes, and the names that `dfs serve` gives to disks
+    local_cluster.py   the file that `dfs cluster up` writes
+    disk_names.py      the names that `dfs serve` gives to disks
     errors.py          the exceptions of this package, and those of a failed command
 
     daemon.py          options, start and end of a daemon's process

@@ -14,7 +14,7 @@ from dfs.protocol.messages import LineageReport, NodeChange, NodeInfo, Rebalance
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.runtime.disk_names import disk_of, is_metadata_disk
 from dfs.serve import plan
 from dfs.serve.disk import Disk
 from dfs.serve.forks import set_aside

@@ -10,7 +10,7 @@ from dfs.client.admin.status import Look, best_view
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ChunkServerInfo, DiskLabel, MetaMember, ProblemKind, Status
 from dfs.raft.survivor import EPOCH, epoch_of
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness
+from dfs.runtime.disk_names import disk_of, is_metadata_disk, is_witness
 
 
 @frozen

@@ -28,8 +28,9 @@ from dfs.protocol.errors import DFSError, Forbidden
 from dfs.protocol.security import sealing
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.security.ring_store import RingStore
+from dfs.runtime.disk_names import BESIDE_MINIO, CHUNKS, DISK_FILE, METADATA
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import BESIDE_MINIO, CHUNKS, DISK_FILE, KEY_FILE, METADATA
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.owners import name_of
 from dfs.serve import record as records
 from dfs.serve.mounts import FileSystem, Hardware

@@ -24,8 +24,8 @@ from dfs.erasing.unlink import erase_disk_key, erase_member_folder, finish_erasi
 from dfs.metaserver import lineage_file
 from dfs.metaserver.cluster import ballast
 from dfs.metaserver.lineage_file import NOTHING, MemberLineage
+from dfs.runtime.disk_names import CHUNKS, METADATA
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve import namesakes
 from dfs.serve import record as records
 from dfs.serve.contents import SET_ASIDE, WATCHED_ENTRIES, FolderContents, how_to_create, read_folder

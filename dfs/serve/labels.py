@@ -22,7 +22,7 @@ from dfs.protocol.messages.safety import (
     nothing_mounted,
 )
 from dfs.runtime.container import platform
-from dfs.runtime.local_cluster import BESIDE_MINIO
+from dfs.runtime.disk_names import BESIDE_MINIO
 from dfs.serve import unsafe_folders
 from dfs.serve.contents import FolderContents
 from dfs.serve.folder_trouble import ON_HOST, Cause, Trouble

@@ -30,9 +30,9 @@ from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.address import NO_PORT, Address, parse_address
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import disk_of, is_metadata_disk, is_witness, machine_of, metadata_disk_name
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness, machine_of, metadata_disk_name
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import namesakes, network, unsafe_folders
 from dfs.serve.admission import Surroundings, objection, replaced_by

@@ -16,7 +16,7 @@ from attrs import frozen
 from dfs.protocol.messages import LineageReport
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import NO_PORT, Address, parse_address
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
+from dfs.runtime.disk_names import disk_of, is_metadata_disk, machine_of
 from dfs.serve.cluster_status import ClusterStatus
 from dfs.serve.plan import host_of
 

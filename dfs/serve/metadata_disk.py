@@ -19,7 +19,7 @@ from dfs.health.capacity import tables_length
 from dfs.protocol.levels import WITNESS_LEVEL
 from dfs.protocol.messages import Members
 from dfs.runtime.address import parse_address
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness, machine_of
+from dfs.runtime.disk_names import disk_of, is_metadata_disk, is_witness, machine_of
 from dfs.runtime.units import format_size
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine

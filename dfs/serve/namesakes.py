@@ -20,7 +20,7 @@ from dfs.chunkserver.files.identity import FolderIdentity
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import DiskKeys
-from dfs.runtime.local_cluster import machine_of
+from dfs.runtime.disk_names import machine_of
 
 NUMBERS = range(10_000, 100_000)
 

@@ -11,7 +11,7 @@ from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ServeOutage
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import parse_address
-from dfs.runtime.local_cluster import METADATA, disk_of, machine_of
+from dfs.runtime.disk_names import METADATA, disk_of, machine_of
 from dfs.serve import labels
 from dfs.serve.disk import Disk
 from dfs.serve.forks import local_branches

@@ -34,9 +34,9 @@ from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.values import Purpose, Role
 from dfs.runtime.address import Address
 from dfs.runtime.concurrency import cancellable, gather, pause
+from dfs.runtime.disk_names import machine_of
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import machine_of
 from dfs.serve.joining import InvitationRefused, join
 from dfs.serve.machine import Machine
 from dfs.serve.network import PEER_PORT

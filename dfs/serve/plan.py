@@ -18,7 +18,7 @@ from dfs.protocol.messages import Backups, Coding, Members, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, affordable_scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness
+from dfs.runtime.disk_names import disk_of, is_metadata_disk, is_witness
 from dfs.serve.copies import is_too_strict, next_scheme, scheme_for_witness
 from dfs.serve.members import Add, DiskView, MemberView, Promote, Remove, Step, next_step
 from dfs.serve.record import DiskRecord, KnownDisk

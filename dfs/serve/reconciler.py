@@ -22,9 +22,9 @@ from dfs.protocol.levels import FAILED_START_LEVEL, STORED_TARGET_LEVEL
 from dfs.protocol.messages import Backups, GetStatus, LineageReport, Members, NodeInfo, Status
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
+from dfs.runtime.disk_names import disk_of
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.timeout import deadline
 from dfs.serve import labels
 from dfs.serve.actions import Actor

@@ -29,7 +29,8 @@ from dfs.disk.keys import is_sealed
 from dfs.disk.small_files import both, erasing, read_file, write_both, write_draft
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.security.ring import Ring
-from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk, member_name
+from dfs.runtime.disk_names import DISK_FILE, is_metadata_disk, member_name
+from dfs.runtime.local_cluster import KEY_FILE
 
 VERSION = 3
 RECORD_FILES = both(DISK_FILE)

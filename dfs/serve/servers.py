@@ -10,9 +10,9 @@ from attrs import define, field, frozen
 
 from dfs.runtime.address import Address
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import CHUNKS, DISK_FILE, METADATA
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
-from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
 from dfs.runtime.supervisor import OTHERS_PUT_BACK, REMOVED, STEADY_AFTER, UNUSABLE_FOLDER, Ending, Supervisor
 from dfs.serve import network
 from dfs.serve.disk import Disk

@@ -21,7 +21,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk, translated
 from dfs.protocol.messages import ServeOutage
 from dfs.runtime.address import Address
-from dfs.runtime.local_cluster import BESIDE_MINIO
+from dfs.runtime.disk_names import BESIDE_MINIO
 from dfs.serve import mounts, network, volumes
 from dfs.serve.mounts import FileSystem, Hardware
 

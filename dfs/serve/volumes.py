@@ -10,7 +10,7 @@ import re
 from dfs.disk.clutter import is_clutter
 from dfs.disk.file_systems import is_within
 from dfs.runtime.container import platform
-from dfs.runtime.local_cluster import BESIDE_MINIO, DISK_FILE
+from dfs.runtime.disk_names import BESIDE_MINIO, DISK_FILE
 from dfs.serve import mounts
 from dfs.serve.mounts import FileSystem
 

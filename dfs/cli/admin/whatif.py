@@ -27,7 +27,7 @@ from dfs.health.survival import is_pair, metadata_after, metadata_fate, stop
 from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import machine_of
+from dfs.runtime.disk_names import machine_of
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import systemd
 from dfs.client.logins import ADMIN_FILE, Login
-from dfs.runtime.local_cluster import DISK_FILE
+from dfs.runtime.disk_names import DISK_FILE
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 
 USER = "dfs"

@@ -46,10 +46,11 @@ from dfs.runtime.address import (
 )
 from dfs.runtime.capacity import usable_memory
 from dfs.runtime.container import platform
+from dfs.runtime.disk_names import is_witness
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
-from dfs.runtime.local_cluster import KEY_FILE, is_witness
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.options import (
     DEAD_AFTER,
     DISK_KEY_FILE,

@@ -36,8 +36,8 @@ from dfs.disk.errors import DiskError
 from dfs.disk.keys import WARNING
 from dfs.disk.real import OpenFiles
 from dfs.runtime.daemon import settle
+from dfs.runtime.disk_names import disk_of
 from dfs.runtime.errors import ThreadsStopped
-from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.logging import format_json
 from dfs.runtime.periodic import Ticker
 from dfs.runtime.reactors import Loop, SharedReactor

@@ -25,8 +25,9 @@ from dfs.cli.serve.announcer import log_in
 from dfs.cli.serve.unit import Argument, Change, TakesValue, Unit
 from dfs.client.logins import Login
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import DISK_FILE, is_metadata_disk
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.service_unit import SERVICE, UNIT_FILE
 from dfs.serve import network
 from dfs.serve.disk import Disk

@@ -24,9 +24,9 @@ from dfs.client.logins import Login
 from dfs.codec.text import pasted, without_notes
 from dfs.runtime.address import parse_address
 from dfs.runtime.container import INNER_ADDRESSES, has_private_network
+from dfs.runtime.disk_names import disk_of
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of
 from dfs.serve import network
 
 

@@ -31,7 +31,8 @@ from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.concurrency import pause
-from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA, disk_of, is_metadata_disk, is_witness, machine_of
+from dfs.runtime.disk_names import CHUNKS, METADATA, disk_of, is_metadata_disk, is_witness, machine_of
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.service_unit import service_user
 from dfs.runtime.units import format_size
 from dfs.serve import network

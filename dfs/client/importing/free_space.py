@@ -19,7 +19,7 @@ from dfs.health.capacity import fitting
 from dfs.health.layout import Disk
 from dfs.protocol.redundancy import MAX_DATA, Scheme
 from dfs.protocol.values import PIECE
-from dfs.runtime.local_cluster import BESIDE_MINIO
+from dfs.runtime.disk_names import BESIDE_MINIO
 from dfs.runtime.units import format_size
 
 KEPT_PART = 50

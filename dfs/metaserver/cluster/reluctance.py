@@ -16,7 +16,7 @@ from twisted.logger import Logger
 
 from dfs.raft.errors import RaftError
 from dfs.raft.interfaces import RaftStatus
-from dfs.runtime.local_cluster import disk_of, is_witness
+from dfs.runtime.disk_names import disk_of, is_witness
 
 _log = Logger()
 

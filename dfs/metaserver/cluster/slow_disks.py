@@ -17,7 +17,7 @@ from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.cluster.roster import Roster
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.runtime.disk_names import disk_of, is_metadata_disk
 from dfs.runtime.units import format_sync_time
 
 SLOW_RATIO = 10

@@ -21,7 +21,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.records import DesiredState, Standing
 from dfs.protocol.levels import REBOOT_LEVEL
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import machine_of
+from dfs.runtime.disk_names import machine_of
 
 
 def after_stop(leader: Leader, number: int) -> list[Command]:

@@ -14,7 +14,7 @@ from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.machines import is_invitation
 from dfs.protocol.security.ring import Ring
-from dfs.runtime.local_cluster import disk_of, machine_of
+from dfs.runtime.disk_names import disk_of, machine_of
 
 MAX_NAME = 16
 

@@ -21,7 +21,7 @@ from dfs.protocol.levels import SITE_LEVEL
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.raft.survivor import EPOCH
-from dfs.runtime.local_cluster import is_witness
+from dfs.runtime.disk_names import is_witness
 
 
 class SafetyRequests:

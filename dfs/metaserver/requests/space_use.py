@@ -16,7 +16,7 @@ from dfs.metaserver.tables import space
 from dfs.protocol.messages.space import MAX_FILLED, FilledDisk, Remedy, SpaceUse
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of, disk_path
+from dfs.runtime.disk_names import disk_of, disk_path
 from dfs.runtime.locks import Lock
 from dfs.runtime.rest import rest_after
 

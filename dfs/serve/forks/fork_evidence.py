@@ -18,8 +18,8 @@ from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import Done, Fork, LineageReport, ReportWitness
 from dfs.protocol.messages.forks import MAX_WHERE, is_news
 from dfs.raft.survivor import EPOCH
+from dfs.runtime.disk_names import METADATA
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA
 from dfs.serve.branches import Branch, is_ahead
 from dfs.serve.disk import Disk
 from dfs.serve.forks import local_branches

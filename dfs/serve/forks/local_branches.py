@@ -12,7 +12,7 @@ from attrs import frozen
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare
 from dfs.protocol.messages import LineageReport
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.serve.branches import Branch, newly_followed
 from dfs.serve.disk import Disk
 from dfs.serve.forks.leaders import Observation

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from attrs import evolve
 
 from dfs.metaserver.lineage_file import MemberLineage
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.serve.disk import Disk
 from dfs.serve.forks import local_branches
 from dfs.serve.forks.rollback import held_back, in_the_way, is_behind, lacks

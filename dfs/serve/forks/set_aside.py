@@ -20,9 +20,9 @@ from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, contains, supersedes
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.protocol.messages.forks import has_own_changes
+from dfs.runtime.disk_names import METADATA, is_metadata_disk
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA, is_metadata_disk
 from dfs.runtime.timeout import deadline
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine

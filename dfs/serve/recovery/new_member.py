@@ -16,9 +16,9 @@ from dfs.disk.errors import DiskError
 from dfs.raft.survivor import next_epoch
 from dfs.runtime.address import Address
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import METADATA, member_name
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve.disk import HANGS_AFTER, Disk
 from dfs.serve.machine import POLL_INTERVAL, Machine

@@ -21,9 +21,9 @@ from dfs.protocol.messages.forks import MAX_FORKS
 from dfs.protocol.values import LOST, NodeState
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.concurrency import gather, pause
+from dfs.runtime.disk_names import METADATA
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA
 from dfs.serve.disk import HANGS_AFTER, Disk
 from dfs.serve.forks import fork_evidence, leaders, local_branches
 from dfs.serve.forks.branch_search import ask_widely

@@ -39,9 +39,9 @@ from dfs.raft.storage.storage import Write, open_storage
 from dfs.raft.survivor import LogEnd, go_on_alone, log_end
 from dfs.runtime.address import Address
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import CHUNKS, METADATA, member_name
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import CHUNKS, METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import namesakes, network
 from dfs.serve.contents import FolderContents, read_folder

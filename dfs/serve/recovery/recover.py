@@ -23,9 +23,9 @@ from dfs.protocol.messages import EndForks, LineageReport, ProblemKind, Status
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import METADATA, disk_of
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA, disk_of
 from dfs.runtime.timeout import deadline
 from dfs.serve.disk import HANGS_AFTER, Disk
 from dfs.serve.forks import fork_evidence, leaders, local_branches

@@ -15,9 +15,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.timeout import deadline
 from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
 from dfs.serve.disk import Disk

@@ -19,9 +19,9 @@ from dfs.raft.errors import RaftError
 from dfs.raft.survivor import LogEnd, go_on_alone, log_end, next_epoch
 from dfs.runtime.address import Address
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import METADATA, disk_of, member_name
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA, disk_of, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve.disk import Disk
 from dfs.serve.forks.rollback import lacks

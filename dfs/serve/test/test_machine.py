@@ -28,7 +28,8 @@ from dfs.erasing.rule import Verdict
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import LINEAGE_CODEC, Lineage, Run
 from dfs.protocol.messages import Fork, LineageReport
-from dfs.runtime.local_cluster import KEY_FILE, METADATA
+from dfs.runtime.disk_names import METADATA
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.serve import disk as disk_module
 from dfs.serve import labels, mounts, record
 from dfs.serve.branches import Branch

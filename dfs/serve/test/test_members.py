@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.watermarks import Fullness
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.disk_names import disk_of
 from dfs.serve.member_addresses import host_of_member
 from dfs.serve.members import MACHINE_TIMEOUT, Add, DiskView, MemberView, Promote, Remove, Wait, next_step
 from dfs.test.marks import slow

@@ -11,7 +11,7 @@ from dfs.chunkserver.files import identity as identities
 from dfs.chunkserver.files.identity import FolderIdentity
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys
-from dfs.runtime.local_cluster import CHUNKS
+from dfs.runtime.disk_names import CHUNKS
 from dfs.serve import namesakes
 from dfs.serve.folder_trouble import Cause, Trouble
 from dfs.serve.test.test_machine import MachineCase

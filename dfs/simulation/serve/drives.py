@@ -17,8 +17,9 @@ from dfs.chunkserver.files.segment_format import BODY
 from dfs.disk.errors import DiskError
 from dfs.protocol.messages import ServeOutage
 from dfs.runtime.address import Address
+from dfs.runtime.disk_names import METADATA
 from dfs.runtime.interfaces import ISerialExecutor, IThreads
-from dfs.runtime.local_cluster import KEY_FILE, METADATA
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.serve.mounts import FileSystem, Hardware
 from dfs.serve.system import MINIO_FOLDER, Folder, LockedFolder
 from dfs.simulation.cluster.disk_view import clone, paths, peek

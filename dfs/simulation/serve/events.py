@@ -13,7 +13,7 @@ from dfs.health import Health
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.serve.drives import CAPACITY, MINIO_MARK, ROOT, Drive

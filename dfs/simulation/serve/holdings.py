@@ -20,7 +20,7 @@ from dfs.kv.folder import MARKER, decode_marker
 from dfs.metaserver.damaged_tables import DAMAGED
 from dfs.protocol.lineage import LINEAGE_CODEC
 from dfs.protocol.redundancy import chunk_of, data_of
-from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
+from dfs.runtime.disk_names import CHUNKS, DISK_FILE, METADATA
 from dfs.serve.record import KEY_FILES, DiskRecord, decode
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.serve.changes import Change, StoredFile

@@ -20,7 +20,7 @@ from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import MIN_CHUNK_SIZE
 from dfs.raft.core import OtherHistory
-from dfs.runtime.local_cluster import CHUNKS
+from dfs.runtime.disk_names import CHUNKS
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve import decisions, events, images, mirrors, unequal
 from dfs.simulation.serve.drives import CAPACITY, ROOT

@@ -12,7 +12,7 @@ from dfs.disk.errors import DiskError
 from dfs.metaserver.damaged_tables import has_tables
 from dfs.raft.errors import RaftError
 from dfs.raft.survivor import LogEnd, log_end
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.simulation.serve.drives import ROOT, Drive
 from dfs.simulation.serve.holdings import is_shut_out, record_of
 

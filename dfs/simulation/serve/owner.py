@@ -25,8 +25,8 @@ from dfs.metaserver.tables import schema
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import MIN_CHUNK_SIZE, NodeState
 from dfs.raft.survivor import epoch_of
+from dfs.runtime.disk_names import disk_of
 from dfs.runtime.errors import CommandFailed
-from dfs.runtime.local_cluster import disk_of
 from dfs.serve.outage_report import ANSWERS_AGAIN
 from dfs.serve.record import DiskRecord
 from dfs.serve.recovery.restore import NOT_FINISHED

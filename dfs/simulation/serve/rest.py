@@ -13,7 +13,7 @@ from dfs.client.errors import DFSError
 from dfs.health import Health
 from dfs.protocol.messages import NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, is_witness
+from dfs.runtime.disk_names import disk_of, is_metadata_disk, is_witness
 from dfs.simulation.serve.clones import remove_clones, unused_clones
 from dfs.simulation.serve.drives import CAPACITY
 from dfs.simulation.serve.holdings import record_of

@@ -26,7 +26,7 @@ from collections.abc import Iterable
 from itertools import permutations
 
 from dfs.metaserver.server import MetaServer
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.disk_names import disk_of
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.holdings import record_of

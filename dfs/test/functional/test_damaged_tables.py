@@ -8,7 +8,7 @@ from pathlib import Path
 from dfs.kv.engines import is_installed
 from dfs.metaserver.damaged_tables import ASIDE
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.test.functional.cluster import end
 from dfs.test.functional.served import ServeCase
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.runtime.disk_names import CHUNKS, METADATA
 from dfs.test.functional.cluster import end
 from dfs.test.functional.served import ServeCase, Served, Traffic, is_ready, is_running
 from dfs.test.pieces import ROOT

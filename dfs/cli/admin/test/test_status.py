@@ -27,8 +27,8 @@ from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import Alarm, GetStatus, ServeLine, ServeOutage, Status
 from dfs.protocol.messages.health import DiskStats
 from dfs.protocol.messages.space import TrashCause, TrashCut, TrashState
+from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import NameNotFound
-from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.names import Names
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World

@@ -20,8 +20,8 @@ from dfs.disk.file_systems import Durability, is_within, risk_of
 from dfs.protocol.errors import UnknownRequest, VersionMismatch
 from dfs.protocol.messages import DiskInfo, Mirror, RemovableState
 from dfs.runtime.concurrency import pause
+from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import CommandFailed
-from dfs.runtime.local_cluster import DISK_FILE
 
 
 async def prepare(setup: Setup, client: BaseClient, path: str, is_trial: bool = False) -> tuple[bool, str]:

@@ -11,8 +11,8 @@ from dfs.cli.connect import settings_of
 from dfs.cli.parse import parse
 from dfs.cli.serve import command
 from dfs.protocol.connecting import floor
+from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import CommandFailed, SettingError
-from dfs.runtime.local_cluster import DISK_FILE
 from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
 from dfs.serve.machine import LOCK_TIMEOUT, Machine, ServeOptions
 from dfs.serve.recovery import requests

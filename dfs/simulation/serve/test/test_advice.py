@@ -30,8 +30,8 @@ from dfs.protocol.levels import OLDEST_LEVEL
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.redundancy import Scheme
+from dfs.runtime.disk_names import BESIDE_MINIO, METADATA
 from dfs.runtime.errors import CommandFailed
-from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA
 from dfs.serve import index_memory
 from dfs.serve.launching import Start
 from dfs.serve.metadata_backups import BackupSchedule

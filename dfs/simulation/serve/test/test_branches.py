@@ -6,7 +6,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 
 from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.forks.branch_search import SEARCH_INTERVAL, BranchSearch
 from dfs.serve.forks.branch_tracker import BranchTracker

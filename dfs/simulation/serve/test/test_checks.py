@@ -9,7 +9,7 @@ from dfs.client.upload.upload import Upload
 from dfs.metaserver.cluster.descent import Descent
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.database import Database
-from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.runtime.disk_names import CHUNKS, METADATA
 from dfs.serve.branches import Branch
 from dfs.serve.last_served import WRITE_INTERVAL, LastServed
 from dfs.serve.record import KEY_FILES

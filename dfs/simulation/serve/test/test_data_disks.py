@@ -1,7 +1,7 @@
 """Disks without a member: they are witnesses of metadata that is put back, and are put back themselves (S85)."""
 
 from dfs.chunkserver.server import ChunkServer
-from dfs.runtime.local_cluster import CHUNKS
+from dfs.runtime.disk_names import CHUNKS
 from dfs.simulation.cluster.disk_view import remove_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.owner import record_of

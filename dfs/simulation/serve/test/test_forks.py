@@ -14,7 +14,7 @@ from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.storage.log_format import SECTOR
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.serve import labels
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.forks.branch_search import SEARCH_INTERVAL

@@ -5,7 +5,7 @@ from dfs.client.admin import fsck
 from dfs.client.admin.check import Damage
 from dfs.metaserver.leader import inventories
 from dfs.protocol.redundancy import Scheme
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.test.test_recovery import ONE, ServeCase

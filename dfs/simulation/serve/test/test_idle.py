@@ -5,7 +5,7 @@ from attrs import evolve
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.disk_names import disk_of
 from dfs.serve.idle import MAX_ROUND_INTERVAL
 from dfs.simulation.serve import launcher
 from dfs.simulation.serve.launcher import RAFT_TICK

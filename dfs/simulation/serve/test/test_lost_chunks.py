@@ -11,7 +11,7 @@ from dfs.metaserver.healing.unplaceable import Unplaceable
 from dfs.metaserver.requests import lost_chunks
 from dfs.protocol.errors import Busy, Unavailable
 from dfs.protocol.values import MIN_CHUNK_SIZE
-from dfs.runtime.local_cluster import CHUNKS
+from dfs.runtime.disk_names import CHUNKS
 from dfs.simulation.cluster.disk_view import clone, paths, remove_file, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.hunt import SLOW_LENGTH

@@ -15,7 +15,7 @@ from dfs.raft.membership import encode_configuration
 from dfs.raft.messages import EntryKind
 from dfs.raft.storage.storage import Write
 from dfs.raft.survivor import end_of, open_log
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.serve import reconciler
 from dfs.serve.forks.branch_search import SEARCH_INTERVAL
 from dfs.serve.recovery import drafts, lost_tables, restore

@@ -1,7 +1,7 @@
 """`dfs serve --metadata`."""
 
 from dfs.health import advice
-from dfs.runtime.local_cluster import METADATA, disk_of, is_metadata_disk
+from dfs.runtime.disk_names import METADATA, disk_of, is_metadata_disk
 from dfs.serve import metadata_disk
 from dfs.serve.mounts import Hardware
 from dfs.simulation.serve.drives import CAPACITY, ROOT

@@ -1,7 +1,7 @@
 """Each branch of a fork has replaced the same disk, and has given the new one the same name."""
 
 from dfs.protocol.messages import ProblemKind
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.simulation.serve.changes import RENAMED
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.test.test_forks import ForkCase

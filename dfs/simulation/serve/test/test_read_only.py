@@ -10,8 +10,8 @@ from dfs.chunkserver.files import identity as identities
 from dfs.metaserver.lineage_file import read_file
 from dfs.raft.survivor import log_end
 from dfs.runtime.address import Address
+from dfs.runtime.disk_names import CHUNKS
 from dfs.runtime.errors import CommandFailed
-from dfs.runtime.local_cluster import CHUNKS
 from dfs.serve import namesakes, network
 from dfs.serve import record as records
 from dfs.serve.launching import Start

@@ -20,7 +20,7 @@ from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages import MetaMember, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
 from dfs.raft.apply import Applier
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.serve import reconciler
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import HANGS_AFTER

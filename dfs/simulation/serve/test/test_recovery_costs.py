@@ -8,7 +8,7 @@ from dfs.chunkserver.files.reader import ChunkReader
 from dfs.client.rebuild import rebuild, replica_lists
 from dfs.protocol.values import LOST
 from dfs.runtime.concurrency import gather
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.test.test_recovery import THREE, ServeCase
 

@@ -11,7 +11,8 @@ from dfs.protocol.errors import BadRequest, Unavailable
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
-from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA
+from dfs.runtime.disk_names import CHUNKS, METADATA
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.simulation.cluster.disk_view import peek, remove_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase

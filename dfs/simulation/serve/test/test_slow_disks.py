@@ -3,7 +3,7 @@
 from dfs.gateway.notify.evidence import Absent, Evidence
 from dfs.metaserver.cluster import slow_disks
 from dfs.protocol.messages import ProblemKind
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.disk_names import disk_of
 from dfs.serve.metadata_disk import LEAD_PAUSE
 from dfs.simulation.serve import slowness
 from dfs.simulation.serve.launcher import DEAD_AFTER

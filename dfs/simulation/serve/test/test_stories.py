@@ -16,7 +16,7 @@ from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime import supervisor
 from dfs.runtime.address import NO_PORT
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.disk_names import METADATA
 from dfs.serve import reconciler
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.forks.member_starts import AWAITS_MOUNTS

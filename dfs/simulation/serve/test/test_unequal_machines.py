@@ -8,7 +8,7 @@ from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.levels import LEVEL_8, WITNESS_LEVEL
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import Scheme
-from dfs.runtime.local_cluster import disk_of, is_witness, machine_of
+from dfs.runtime.disk_names import disk_of, is_witness, machine_of
 from dfs.serve import members
 from dfs.serve.metadata_disk import why_no_vote
 from dfs.simulation.serve import unequal

@@ -2,7 +2,7 @@
 
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime import supervisor
-from dfs.runtime.local_cluster import METADATA, disk_of
+from dfs.runtime.disk_names import METADATA, disk_of
 from dfs.serve import reconciler
 from dfs.serve.contents import SET_ASIDE
 from dfs.simulation.cluster.disk_view import write_file
