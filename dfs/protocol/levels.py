@@ -78,7 +78,10 @@ CROWDING_LEVEL = LEVEL_9  # the leader may put more shards on a machine than the
 REBOOT_LEVEL = LEVEL_9  # a chunk server says that it stops, and repair waits for a whole machine
 RESERVED_PARTS_LEVEL = LEVEL_9  # a part of a multipart upload, and a recipe, may have a reserved id
 
-LEVEL = LEVEL_9
+LEVEL_10 = 10
+"""0.8.0, which is not released yet: all that is new since 0.7.0."""
+
+LEVEL = LEVEL_10
 """This program's feature level: no ``Since`` in its messages is higher."""
 
 OLDEST_LEVEL = LEVEL_8
@@ -92,5 +95,6 @@ RELEASE_OF_LEVEL = {
     LEVEL_7: "0.5.0",
     LEVEL_8: "0.6.0",
     LEVEL_9: "0.7.0",
+    LEVEL_10: "0.8.0",
 }
 """The first release of each level, for messages."""
