@@ -11,13 +11,19 @@ from dfs.client.sync.test.proxy import Proxy
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, StandIn
 from dfs.gateway.test.clients import boto_client
 from dfs.test.functional.client_view import all_seen, differences, fill_home, objects_seen
-from dfs.test.functional.test_minio import NO_MINIO, GuideCase
+from dfs.test.functional.test_minio import KEYS, NO_MINIO, GuideCase
 from dfs.test.functional.test_released import RELEASE_0_5_0, RELEASE_0_6_0, released_command
 from dfs.test.functional.test_sync_s3 import aws_environment, bucket_contents
 
 HOOK = "http://127.0.0.1:9/events"  # nothing matches its rule, so it is never called
 
 # The manual stores the target (test_mirror.py).  These lines use a profile, and end when their work is done.
+PROFILE = """[profile offsite]
+endpoint_url = {}
+region = us-east-1
+aws_access_key_id = {}
+aws_secret_access_key = {}
+"""
 ADD = "dfs mirror add cloud --all --backup-key backup.key\n"
 RUN = "dfs mirror run cloud s3://backup --profile offsite --once"
 BACK_UP = f"{ADD}{RUN}\ndfs mirror check cloud s3://backup --profile offsite\n"
@@ -39,8 +45,8 @@ class StandInCase(GuideCase):
 
     def make_profile(self, url):
         self.url = url
-        Path(self.folder, ".aws/config").unlink(missing_ok=True)
-        self.type(*self.blocks("backups.md", "bash"))
+        Path(self.folder, ".aws").mkdir(exist_ok=True)
+        Path(self.folder, ".aws/config").write_text(PROFILE.format(url, *KEYS))
 
 
 class FireDrillTests(StandInCase):

@@ -66,6 +66,18 @@ class GuideCase(ServeCase):
         self.assertEqual(done.returncode, 0, (block, done.stderr))
         return done.stdout, done.stderr
 
+    def type_with_secret(self, block, secret=KEYS[1]):
+        return self.type(f"{{ {block} }} <<< {secret}")
+
+    def finish_round(self, is_copied=lambda: True):
+        """Have the mirror `cloud`, which `dfs serve` runs, copy the waiting changes."""
+
+        def is_current():
+            self.dfs("mirror", "change", "cloud", "--now")
+            return is_copied() and re.search(r"(?m)^\s*cloud\b.*\): current", self.dfs("mirror", "list"))
+
+        self.until(is_current, "a current mirror")
+
     def lose_cluster(self):
         self.power_off(self.machines[self.dir])
         shutil.rmtree(self.dir)
@@ -110,20 +122,23 @@ class MinioTests(GuideCase):
 
         minio.create_bucket(Bucket="backup")
         own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
-        self.environment |= own  # the profile counts before them
+        self.environment |= own  # the flags count before them
         ours.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "site", "Value": "first"}]})
-        (profile,) = self.blocks("backups.md", "bash")
         first, check, restore, take_over, *second_site = self.blocks("backups.md")[7:14]
-        self.assertIn("): current", self.type(profile + first)[0])
+        self.type_with_secret(first)
+        self.finish_round()
         self.assertEqual(self.type(check), ("4 same\n", ""))
-        self.refused_name()
+        self.refused_name(minio)
         self.lose_cluster()
         ours = self.start_cluster()
-        self.assertEqual(self.type(restore)[1], "")
+        self.assertEqual(self.type_with_secret(restore)[1], "")
         restored = bucket_contents(ours, "photos")
         self.assertEqual(restored, photos)
         self.assertEqual(ours.get_bucket_tagging(Bucket="photos")["TagSet"], [{"Key": "site", "Value": "first"}])
-        self.assertIn("copied 0 files", self.type(take_over)[0])
+        copied = minio.head_object(Bucket="backup", Key="photos/film")["LastModified"]
+        self.type_with_secret(take_over)
+        self.finish_round()
+        self.assertEqual(minio.head_object(Bucket="backup", Key="photos/film")["LastModified"], copied)
         self.second_site(*second_site, restored)
 
     def emptied_buckets(self, minio, ours, switch):
@@ -141,15 +156,19 @@ class MinioTests(GuideCase):
                 self.assertNotIn("would", self.type(switch)[0])
             self.assertEqual(ours.list_objects_v2(Bucket="empty")["KeyCount"], int(is_new))
 
-    def refused_name(self):
+    def refused_name(self, minio):
         """MinIO takes no name with an empty part, so that file gets an alias."""
-        run = "mirror", "run", "cloud", "s3://backup/photos", "--profile", "offsite", "--once"
+
+        def objects():
+            return minio.list_objects_v2(Bucket="backup")["KeyCount"]
+
+        before = objects()
         self.dfs("put", "-", "--name", "photos/a//b", data=b"odd")
         self.dfs("put", "-", "photos/new", data=b"new")
-        self.assertIn("copied 2 files", self.dfs(*run))
+        self.finish_round(lambda: objects() == before + 2)
         self.assertEqual(self.document("status")["mirrors"][0]["refused"], 0)
         self.dfs("rm", "--name", "photos/a//b", "--name", "photos/new")
-        self.assertIn("2 deleted", self.dfs(*run))
+        self.finish_round(lambda: objects() == before)
 
     def second_site(self, add, run, promote, photos):
         self.type(add)

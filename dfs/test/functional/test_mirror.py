@@ -115,7 +115,7 @@ class ManualTests(StandInCase):
         self.environment |= {"AWS_PROFILE": "missing", "AWS_ENDPOINT_URL": "not a URL"}
 
         def type_with_secret(block):
-            return self.type(f"{{ {block} }} <<< {SECRET.decode()}")[0]
+            self.type_with_secret(block, SECRET.decode())
 
         def wait_until_current():
             self.until(lambda: "): current" in self.dfs("mirror", "list"), "a current mirror")

@@ -96,28 +96,30 @@ class VersionedBucketTests(RansomwareCase):
         self.environment |= {"PATH": f"{mc}{os.pathsep}{os.environ['PATH']}", "MC_UPDATE": "off"}
         Path(self.folder, ".aws").mkdir()
         profile = "[profile {}]\naws_access_key_id = {}\naws_secret_access_key = {}\n".format
-        Path(self.folder, ".aws/config").write_text(profile("offsite", *MIRROR_KEYS) + profile("rescue", *KEYS))
+        Path(self.folder, ".aws/config").write_text(profile("rescue", *KEYS))
         for alias, keys in {"offsite": KEYS, "mirror": MIRROR_KEYS}.items():
             self.environment[f"MC_HOST_{alias}"] = self.url.replace("//", f"//{':'.join(keys)}@")
-        prepare, run, restore = self.blocks("backups.md")[17:]
+        add = self.blocks("backups.md")[7].replace(KEYS[0], MIRROR_KEYS[0])
+        prepare, restore = self.blocks("backups.md")[17:]
         self.type(prepare)
         self.start_cluster()
         self.store(GOOD, "good")
-        self.assertEqual(self.type(run)[1], "")
+        self.type_with_secret(add, MIRROR_KEYS[1])
+        self.finish_round()
         self.assertIs(self.document("mirror", "list")["keeps_past"], True)
         minio.create_bucket(Bucket="plain")
         plain = "dfs mirror run plain s3://plain/photos --profile rescue --once"
         self.assertIn("keeps no past", self.type(f"dfs mirror add plain photos\n{plain}")[1])
         self.assertIn("the target keeps no history", self.dfs("status"))
         before = self.attack()
-        self.type(f"{run.splitlines()[1]}\n{plain}")
-        self.assertEqual(minio.get_object(Bucket="backup", Key="photos/film")["Body"].read(), b"encrypted")
+        self.finish_round(lambda: minio.get_object(Bucket="backup", Key="photos/film")["Body"].read() == b"encrypted")
+        self.type(plain)
         self.lose_cluster()
         self.erase_with_the_key(minio)
         self.start_cluster()
-        self.assertEqual(self.type(restore.replace(TIME, before))[1], "")
+        self.assertEqual(self.type_with_secret(restore.replace(TIME, before))[1], "")
         self.assert_files("photos", GOOD)
-        self.assertIn("4 were there already", self.type(restore.replace(TIME, before))[0])
+        self.assertIn("4 were there already", self.type_with_secret(restore.replace(TIME, before))[0])
         minio.put_object(Bucket="backup", Key="photos/.dfs-mirror.json", Body=b"encrypted")
         self.dfs("mirror", "restore", "s3://backup/photos", "dfs:last", "--profile", "rescue", "--at", "now")
         self.assert_files("last", self.bad)
