@@ -13,7 +13,7 @@ from dfs.cli.errors import UsageError
 from dfs.cli.files.names import line
 from dfs.cli.output import count, print_error, print_json, printable
 from dfs.client.api import Client
-from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
+from dfs.client.errors import FileExists, FileNotFound
 from dfs.client.folders import under
 from dfs.health.words import trash_warning
 from dfs.protocol.messages import TrashOrder
@@ -76,14 +76,11 @@ async def empty(client: Client, options: argparse.Namespace, runtime: Runtime) -
     else:
         removed = f"removed {count(emptied.files, 'file')} from the trash, {format_size(emptied.bytes)}"
         nothing = f"the trash has no file of {printable(folder)}; `dfs trash list` shows what it has"
-        print(nothing if folder and not (emptied.files or emptied.forbidden) else removed)
+        print(nothing if folder and not emptied.files else removed)
         if options.uploads:
             print(f"gave up {count(emptied.uploads, 'unfinished upload')}, {format_size(emptied.upload_bytes)}")
     if (await client.monitor.lineage()).open_forks:
         print_error(0, "no space is freed while the cluster's history is forked", "see `dfs status`", options.json)
-    if emptied.forbidden:
-        left = count(emptied.forbidden, "file")
-        raise PermissionDenied(f"the trash still has {left} that you may not delete", "ask an admin to empty it")
     return 0
 
 
@@ -133,5 +130,5 @@ def _restore_flags(parser: Parser) -> None:
 TRASH = (
     Action("list", "List the files that can be restored, and for how long.", Command(trash)),
     Action("restore", "Restore a deleted or replaced file.", Command(trash, _restore_flags)),
-    Action("empty", "Erase the files in the trash for good.", Command(empty, _empty_flags, check=_check_empty)),
+    Action("empty", "Erase the trash for good, as an admin.", Command(empty, _empty_flags, check=_check_empty)),
 )

@@ -23,7 +23,6 @@ from dfs.protocol.errors import (
     BadRequest,
     DFSError,
     FileNotFound,
-    Forbidden,
     HistoryGone,
     Locked,
 )
@@ -79,13 +78,12 @@ class KeptVersion:
 
 @frozen
 class Emptied:
-    """The result of emptying the trash: the ``files`` and ``bytes`` erased, and the ``forbidden`` files that the user
-    may not delete.  ``uploads`` counts the unfinished uploads that were given up, with ``upload_bytes``.
+    """The result of emptying the trash: the ``files`` and ``bytes`` erased.  ``uploads`` counts the unfinished
+    uploads that were given up, with ``upload_bytes``.
     """
 
     files: int = 0
     bytes: int = 0
-    forbidden: int = 0
     uploads: int = 0
     upload_bytes: int = 0
 
@@ -387,10 +385,10 @@ class History:
     async def empty_trash(self, prefix: str = "", *, uploads: bool = False) -> Emptied:
         """
         Erase the deleted files with this prefix now, to get their space back.  What a window or a snapshot holds stays
-        there.
+        there.  Only an admin may.
 
         :param uploads: also give up all unfinished uploads, multipart ones too, that nobody has written to for a
-            minute.  That is for admins, and takes no prefix.
+            minute.  That takes no prefix.
         """
         if uploads and prefix:
             raise BadRequest("unfinished uploads are given up in all folders at once", hint="name no folder")
@@ -408,23 +406,20 @@ class History:
         """Erase the files with this prefix that are in the trash now.  With a ``stamp``, only those that were deleted
         by then.
         """
-        files = size = forbidden = 0
+        files = size = 0
 
         async def purge(trashed: m.TrashedFile) -> None:
-            nonlocal files, size, forbidden
+            nonlocal files, size
             try:
                 await self._context.mutate(partial(m.PurgeFile, file_id=trashed.info.file_id), FileInfo)
             except FileNotFound:
                 return  # it has ended or was restored meanwhile
-            except Forbidden:
-                forbidden += 1
-            else:
-                files += 1
-                size += trashed.info.size
+            files += 1
+            size += trashed.info.size
 
         listed = self._client.trash(prefix, m.TrashOrder.NEWEST)  # so it never meets what is deleted meanwhile
         await self._for_each((each async for each in listed if stamp is None or each.until <= stamp), purge)
-        return Emptied(files, size, forbidden)
+        return Emptied(files, size)
 
     async def _for_each(self, items: AsyncIterator[Answer], do: Callable[[Answer], Coroutine[Any, Any, None]]) -> None:
         """Call ``do`` for each item, PARALLEL_REQUESTS at a time.  It reads one item ahead, because the request for

@@ -30,6 +30,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, NotReady, Unavailable, UploadGone
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.limits import MAX_PLACEMENTS
 from dfs.protocol.messages import (
     Done,
@@ -43,6 +44,7 @@ from dfs.protocol.messages import (
     UploadsGranted,
 )
 from dfs.protocol.redundancy import FIRST_SHARD, Policy, Scheme
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.keys import KeyRing, Receipt
 from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
@@ -52,6 +54,13 @@ from dfs.protocol.values import (
 )
 
 Placed = TypeVar("Placed", UploadGranted, Placements)
+
+
+def _must_keep_trash(leader: Leader, user: Principal) -> bool:
+    """Whether this user's delete by id must leave a file in the trash alone.  The log's rule enforces it, because the
+    file may reach the trash after the rights were checked: a batch can name it twice.
+    """
+    return not user.admin and leader.feature_level.has(LEVEL_10)
 
 
 class UploadRequests:
@@ -168,8 +177,10 @@ class UploadRequests:
         leader.leases.ended(request.file_id)
         return done
 
-    async def delete(self, request: m.DeleteFile) -> FileInfo:
+    async def delete(self, request: m.DeleteFile, user: Principal) -> FileInfo:
         leader = self._leading()
+        if request.file_id and _must_keep_trash(leader, user):
+            request = evolve(request, keeps_trash=True)
         async with purging.with_stand_ins(self._database, [request.file_id]):
             file = await self._database.propose(request, FileInfo)
         leader.leases.ended(file.file_id)
@@ -224,8 +235,10 @@ class UploadRequests:
                 leader.leases.ended(file.file_id)
         return committed
 
-    async def delete_batch(self, request: m.DeleteFiles) -> FilesDeleted:
+    async def delete_batch(self, request: m.DeleteFiles, user: Principal) -> FilesDeleted:
         leader = self._leading()
+        if any(each.file_id for each in request.files) and _must_keep_trash(leader, user):
+            request = evolve(request, keeps_trash=True)
         async with purging.with_stand_ins(self._database, [each.file_id for each in request.files]):
             deleted = await self._database.propose(request, FilesDeleted)
         for outcome in deleted.outcomes:

@@ -83,6 +83,15 @@ class StoredBytesTests(SynchronousTestCase):
         )
         self.assertEqual(schema.USERS.codec.decode(bytes.fromhex(golden)), account)
 
+    def test_keeps_trash(self) -> None:
+        """The field follows the bytes of earlier releases."""
+        operation = m.Operation(bytes(16), 0, 0)
+        for code, command, tail in (
+            (10, m.DeleteFile(operation, None, None, keeps_trash=True), "0000000000000000000001"),
+            (53, m.DeleteFiles(operation, (), keeps_trash=True), "000001"),
+        ):
+            self.assertEqual(table.CODECS[code].encode(command).hex(), "01" + "00" * 40 + tail)
+
     def test_bucket_notifications(self) -> None:
         """Their fields follow the bytes of earlier releases."""
         rule = m.DatedRule(m.EventRule("t", ("e",), "p", "s", "n", "r"), 1, 2)

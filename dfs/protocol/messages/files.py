@@ -19,6 +19,7 @@ from dfs.protocol.levels import (
     LEVEL_5,
     LEVEL_6,
     LEVEL_7,
+    LEVEL_10,
     SHARED_LEVEL,
     SHORT_CIRCUIT_LEVEL,
     SLOW_DISK_LEVEL,
@@ -645,12 +646,15 @@ class DeleteFile:
     """
     Delete a file.  Exactly one of name and file_id is given; by file_id it ends an upload in progress too.  Refused
     where the name has another file than ``version``, 0 for any.
+
+    :ivar keeps_trash: the id of a file in the trash is refused.  The leader sets it unless an admin asks.
     """
 
     operation: Operation
     name: Name | None
     file_id: FileId | None
     version: Annotated[U64, Since(LEVEL_4)] = 0
+    keeps_trash: Annotated[bool, Since(LEVEL_10)] = False
 
 
 @record

@@ -106,7 +106,8 @@ async def stolen_key(env: Environment) -> None:
     for version in [each async for each in thief.versions.list("photos/")]:
         await thief.versions.erase(version.name, version.version_id)
     for trashed in [each async for each in thief.trash()]:
-        await thief.delete(file_id=trashed.info.file_id)
+        await refused(thief.delete(file_id=trashed.info.file_id), PermissionDenied)
+    await files.history.empty_trash()  # as full disks would
     await refused(thief.history.configure("photos", keep=0), PermissionDenied)
     await refused(thief.history.drop("photos"), PermissionDenied)
     await refused(thief.history.delete_snapshot("photos", "clean"), PermissionDenied)

@@ -223,7 +223,7 @@ SAME_EFFECT = {
         *_MOVES,
         *_ERASURES,
     ],
-    "DeleteObjectVersion": [*_ERASURES, lambda u, s: u.empty_trash(s.gone.name)],
+    "DeleteObjectVersion": _ERASURES,
     "BypassGovernanceRetention": [
         lambda u, s: u.s3("DeleteObject", s.versioned, VersionId=str(s.versions[0]), BypassGovernanceRetention=True),
         lambda u, s: u.s3("PutObjectRetention", s.versioned, Retention={}, BypassGovernanceRetention=True),

@@ -211,10 +211,6 @@ class FrontEnds:
         """Read a file without naming it."""
         return await (await self.fs.reopen((info, 1, None, 0))).read()
 
-    async def empty_trash(self, folder):
-        if (await self.fs.history.empty_trash(folder)).forbidden:
-            raise PermissionDenied(folder)
-
     @property
     def mount(self):
         """A new mount of the whole cluster."""

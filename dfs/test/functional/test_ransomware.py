@@ -79,7 +79,7 @@ class SecondClusterTests(RansomwareCase):
             (f"snapshot delete photos {snapshots.splitlines()[1].split()[0]}", 7),
             ("snapshot schedule photos --every 1h --off", 7), ("snapshot schedule photos --every 1d --count 1", 7),
             ("snapshot create photos", 7), ("history drop photos --before now --yes", 7),
-            ("rm -r photos/", 0), ("trash empty photos/ --yes", 0),
+            ("rm -r photos/", 0), ("trash empty photos/ --yes", 7),
         ):  # fmt: skip
             self.dfs(*words.split(), code=code, **login)
         self.assertEqual(self.dfs("snapshot", "list", "photos"), snapshots)

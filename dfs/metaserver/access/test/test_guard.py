@@ -19,7 +19,7 @@ from dfs.protocol.messages import table
 from dfs.protocol.messages.rights import Rank
 from dfs.protocol.test.samples import samples
 from dfs.protocol.values import Provenance, Purpose, Role
-from dfs.simulation.cluster.cluster import SimulatedCluster
+from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
 from dfs.test.marks import slow
 
@@ -273,6 +273,23 @@ class GuardTests(SynchronousTestCase):
 
         self.assertIn("rights changed", str(self.assertRaises(DFSError, after)))
         self.assertEqual(after("secret/:read").answer.name, "secret/b")
+
+    def test_only_admins_erase_the_trash(self):
+        """A user with every right can neither empty it nor delete by id there, even by naming a file twice."""
+        self.world = World(1)
+        self.cluster = SimulatedCluster(self.world, ClusterSettings(keep_deleted=3600.0))
+        self.cluster.start()
+        self.host = self.world.host("laptop")
+        self.admin = self.client(self.cluster.login)
+        ann, file_id = self.user("*:all,manage"), self.store("reports/a").file_id
+        twice = (m.GetFile(None, file_id),) * 2
+        deleted = self.do(ann._context.mutate(lambda operation: m.DeleteFiles(operation, twice), m.FilesDeleted))
+        self.assertEqual([each.refusal is None for each in deleted.outcomes], [True, False])
+        self.assertIn("only an admin", self.denied(ann.delete(file_id=file_id)))
+        self.denied(ann.history.empty_trash())
+        self.assertEqual([each.info.file_id for each in self.do(ann.trash())], [file_id])
+        self.do(self.admin.delete(file_id=file_id))
+        self.assertEqual(self.do(ann.trash()), [])
 
     def test_keys(self):
         """A key ends when it is revoked or its time is over, on open connections too; the user's others go on."""

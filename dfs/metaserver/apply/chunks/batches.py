@@ -99,7 +99,8 @@ def _finish_one(state: Transaction, item: ChunkCommit, wall_ms: int) -> FinishOu
 
 def delete(state: Transaction, command: DeleteFiles) -> FilesDeleted:
     """Delete a batch of files, each independently."""
-    outcomes = [DeletedFile(*_alone(state, partial(trash.remove, state, at.name, at.file_id))) for at in command.files]
+    remove = partial(trash.remove, state, keeps_trash=command.keeps_trash)
+    outcomes = [DeletedFile(*_alone(state, partial(remove, at.name, at.file_id))) for at in command.files]
     return FilesDeleted(tuple(outcomes))
 
 

@@ -14,7 +14,7 @@ from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileState, NumberRecord
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PermissionDenied
 from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.files import DeleteFile, FileInfo, RestoreFile
@@ -26,12 +26,12 @@ from dfs.protocol.values import APPEND, NOTHING, check_name
 def delete(state: Transaction, command: DeleteFile) -> FileInfo:
     if command.version:
         named_file(state, command.name or "", command.version)
-    return remove(state, command.name, command.file_id)
+    return remove(state, command.name, command.file_id, command.keeps_trash)
 
 
-def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInfo:
+def remove(state: Transaction, name: str | None, file_id: int | None, keeps_trash: bool = False) -> FileInfo:
     """Delete a file by name or id.  An id may also be that of an upload, which is aborted, or of a file in the trash,
-    which is purged.  The chunks are removed later, in bounded commands.
+    which is purged unless ``keeps_trash`` is set.  The chunks are removed later, in bounded commands.
     """
     if (name is None) == (file_id is None):
         raise BadRequest("exactly one of name and file id is needed")
@@ -51,6 +51,9 @@ def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInf
     if file.state is FileState.LIVE:
         names.unlink(state, file_id, file)
         effect = Effect.DELETED
+    elif keeps_trash:
+        message = f"permission denied: the file with id {file_id} is in the trash, and only an admin erases it there"
+        raise PermissionDenied(message, hint="ask an admin, or wait until its time in the trash is over")
     else:
         past.purge_early(state, file_id, file)
         effect = Effect.ERASED
