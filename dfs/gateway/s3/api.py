@@ -178,7 +178,7 @@ class S3:
 
         key = await self._buckets.stored_key(bucket, key)
         fs = (await services.client()).acting_as(sender.access_key, facts_of(signed, sender.written))
-        call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id)
+        call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id, action.value)
         if operation.check is Check.GATEWAY and not sender.is_guest:
             call = await _for_view(call, signed, name, action.value)
 

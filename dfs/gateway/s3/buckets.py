@@ -19,6 +19,7 @@ from dfs.gateway.s3.public import canned_acl, ownership_of_new_bucket
 from dfs.protocol.errors import Forbidden, UploadGone
 from dfs.protocol.messages import Action
 from dfs.protocol.messages.history import VersionPage
+from dfs.protocol.messages.permits import ALL_ACTIONS
 from dfs.protocol.values import Properties
 
 MAX_BUCKETS = 10_000  # of one page
@@ -55,7 +56,7 @@ async def list_buckets(call: Call) -> Response:
 
 async def create_bucket(call: Call) -> Response:
     """Create a bucket.  It succeeds for a bucket that the user has already: rclone and Arrow ask before each write."""
-    document = await call.document()
+    document = await call.document(also=ALL_ACTIONS)
     if unknown := {each.tag for each in document} - {"LocationConstraint", "Tags"}:
         raise S3Error("NotImplemented", f"dfs does not support the element {min(unknown)}; it has no directory buckets")
     location = document.findtext("LocationConstraint")

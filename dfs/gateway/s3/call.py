@@ -11,6 +11,7 @@ from xml.etree.ElementTree import Element
 
 from attrs import evolve
 
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.expiry import with_ids
 from dfs.client.s3_formats.s3_metadata import DROPS_SLASHES, properties_of
@@ -22,11 +23,14 @@ from dfs.gateway.s3.auth.authentication import Sender
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.services import Services
-from dfs.protocol.errors import FileExists, PreconditionFailed
+from dfs.protocol.errors import FileExists, PermissionDenied, PreconditionFailed
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import ExpiryRule, FolderSettings
 from dfs.protocol.messages.permits import ALL_ACTIONS
+from dfs.protocol.messages.rights import Below
+from dfs.protocol.messages.users import GUEST
 from dfs.protocol.rights.evaluation import Principal
+from dfs.protocol.rights.statements import public_actions
 from dfs.protocol.values import Properties
 
 MAX_PAGE = 1000
@@ -141,6 +145,7 @@ class Call:
     """
     An authenticated S3 request.  ``fs`` acts as the user who signed: the cluster checks the rights, not the gateway.
 
+    :ivar action: the policy action of the operation.
     :ivar is_view_only: a policy allows this operation on an object that the user may not get.
     """
 
@@ -152,6 +157,7 @@ class Call:
     bucket: str
     key: str
     version_id: int | None = None
+    action: int = 0
     is_view_only: bool = False
 
     @property
@@ -200,7 +206,36 @@ class Call:
         threads = self.services.runtime.threads
         return Payload(self.request, self.sender.signature, self.sender.signing_key, threads, claimed, algorithm)
 
-    async def document(self, own_checksum: bool = True) -> Element:
+    async def require(self, also: int = 0) -> None:
+        """Refuse a sender who has the operation's action nowhere at or below its name, before a body is parsed for
+        them.  The cluster still checks each change.  Raises S3Error.
+
+        :param also: other actions that are enough.
+        """
+        actions = self.action | also
+        user = Principal(GUEST) if self.sender.is_guest else await principal_of(self.fs.users)
+        if user.allows(actions, Below(self.name)):
+            return
+        if bucket := await self.buckets.find(self.bucket):
+            if any(public_actions(rule.rights) & self.action for rule in bucket.settings.public.rules(self.folder)):
+                return
+        raise self.refusal(user, user.reason(self.action, self.name))
+
+    def refusal(self, user: Principal, reason: str) -> PermissionDenied:
+        """The error for an operation that the gateway itself refuses.  The audit log gets the reason."""
+        signer = "" if self.sender.is_guest else user.name
+        self.services.refusals.note(self.request, signer, self.sender.written, self.name, "PermissionDenied", reason)
+        operation = self.request.exchange.operation
+        return PermissionDenied(f"permission denied: {user.name} may not use {operation} on {self.name!r}")
+
+    async def document(self, also: int = 0) -> Element:
+        """Parse the XML body, if the sender passes :meth:`require`."""
+        if self.request.length != 0:
+            await self.require(also)
+        return await self.admitted_document()
+
+    async def admitted_document(self, own_checksum: bool = True) -> Element:
+        """Parse the XML body of a sender whose rights the cluster has checked already."""
         too_long = S3Error("MaxMessageLengthExceeded", f"a document has at most {documents.MAX_DOCUMENT} bytes")
         return documents.parse(await self.payload(own_checksum=own_checksum).read(documents.MAX_DOCUMENT, too_long))
 

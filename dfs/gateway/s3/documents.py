@@ -6,7 +6,8 @@ import re
 import time
 from functools import lru_cache
 from typing import Any
-from xml.etree.ElementTree import Element, ParseError, TreeBuilder, XMLParser
+from xml.etree.ElementTree import Element, TreeBuilder
+from xml.parsers.expat import ExpatError, ParserCreate
 
 from dfs.gateway.http import Response
 from dfs.gateway.s3.errors import S3Error
@@ -14,6 +15,10 @@ from dfs.gateway.s3.errors import S3Error
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 MAX_DOCUMENT = 4 << 20  # 10,000 parts with their checksums fit
 MAX_ELEMENTS = 60_000
+MAX_ATTRIBUTES = 60_000  # some clients repeat the namespace on each element
+MAX_DEPTH = 32
+MAX_ELEMENT_NAME = 128
+MAX_TAG = 16 << 10  # with its attributes; one of twice this length is always refused
 OWNER = {"ID": "dfs", "DisplayName": "dfs"}
 """Files have no owner: rights go by prefix."""
 
@@ -79,32 +84,60 @@ def exact_timestamp(wall_ms: int) -> str:
     return f"{timestamp(wall_ms)[:-4]}{wall_ms % 1000:03d}Z"
 
 
-class _Builder(TreeBuilder):
-    """Builds the tree of a request's XML.  It drops namespaces, and refuses a DOCTYPE, by which a small document could
-    grow without bound.
+class _Builder:
+    """Builds the tree of a request's XML, without attributes and without the prefixes of namespaces.  It refuses a
+    DOCTYPE, by which a small document could grow without bound.
     """
 
-    count = 0
+    def __init__(self) -> None:
+        self.tree = TreeBuilder()
+        self._elements = 0
+        self._attributes = 0
+        self._depth = 0
 
-    def start(self, tag: str, attributes: dict[str, str], /) -> Element:
-        self.count += 1
-        if self.count > MAX_ELEMENTS:
-            raise ParseError("it has too many elements")
-        return super().start(tag.rpartition("}")[2], {})
+    def start(self, tag: str, attributes: dict[str, str]) -> None:
+        self._elements += 1
+        self._attributes += len(attributes)
+        self._depth += 1
+        if self._elements > MAX_ELEMENTS:
+            raise ExpatError(f"it has more than {MAX_ELEMENTS} elements")
+        if self._attributes > MAX_ATTRIBUTES:
+            raise ExpatError(f"it has more than {MAX_ATTRIBUTES} attributes")
+        if self._depth > MAX_DEPTH:
+            raise ExpatError(f"its elements are nested more than {MAX_DEPTH} deep")
+        if len(tag) > MAX_ELEMENT_NAME:
+            raise ExpatError(f"the name of an element has more than {MAX_ELEMENT_NAME} characters")
+        self.tree.start(tag.rpartition(":")[2], {})
 
-    def end(self, tag: str, /) -> Element:
-        return super().end(tag.rpartition("}")[2])
+    def end(self, tag: str) -> None:
+        self._depth -= 1
+        self.tree.end(tag.rpartition(":")[2])
 
     def doctype(self, *_: object) -> None:
-        raise ParseError("it has a DOCTYPE")
+        raise ExpatError("it has a DOCTYPE")
 
 
 def parse(content: bytes) -> Element:
-    """Parse the XML body of a request.  An empty body gives an element without children.  Raises S3Error."""
-    parser = XMLParser(target=_Builder())
+    """Parse the XML body of a request.  An empty body gives an element without children.  Raises S3Error.
+
+    The work is proportional to the body's length.  So namespaces are not resolved, which would copy one into each name.
+    And the body is fed in pieces, because expat collects all attributes of a tag before it reports any.
+    """
+    if not content:
+        return Element("")
+    builder = _Builder()
+    parser = ParserCreate()
+    parser.buffer_text = True
+    parser.StartElementHandler = builder.start
+    parser.EndElementHandler = builder.end
+    parser.CharacterDataHandler = builder.tree.data
+    parser.StartDoctypeDeclHandler = builder.doctype
     try:
-        parser.feed(content)
-        root: Element = parser.close() if content else Element("")
-    except (ParseError, ValueError, LookupError) as error:  # the last two for its encoding
+        for start in range(0, len(content), MAX_TAG):
+            if start - parser.CurrentByteIndex > MAX_TAG:
+                raise ExpatError(f"a tag or a comment has more than {MAX_TAG} bytes")
+            parser.Parse(content[start : start + MAX_TAG], False)
+        parser.Parse(b"", True)
+    except (ExpatError, ValueError, LookupError) as error:  # the last two for its encoding
         raise S3Error("MalformedXML", f"the body is no valid document: {error}") from None
-    return root
+    return builder.tree.close()

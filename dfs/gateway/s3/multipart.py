@@ -119,7 +119,7 @@ async def complete(call: Call) -> Response:
     Answer CompleteMultipartUpload.  A client that repeats it gets the same answer, even after the object was replaced.
     """
     upload = await _upload(call)
-    listed = (await call.document(own_checksum=False)).findall("Part")
+    listed = (await call.admitted_document(own_checksum=False)).findall("Part")
     if not listed:
         raise S3Error("MalformedXML", "name at least one part")
     part_numbers = [number(each.findtext("PartNumber"), "PartNumber", 1, MAX_PARTS) for each in listed]

@@ -13,7 +13,8 @@ from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.headers import NO_ACLS
-from dfs.protocol.messages import Right
+from dfs.protocol.messages import Action, Right
+from dfs.protocol.messages.permits import ALL_ACTIONS
 from dfs.protocol.messages.public import MAX_POLICY, PublicBlock, PublicPolicy
 
 ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
@@ -41,6 +42,7 @@ async def get_policy(call: Call) -> Response:
 
 async def put_policy(call: Call) -> Response:
     await call.own_bucket()
+    await call.require()
     too_large = S3Error("PolicyTooLarge", f"a policy may have at most {MAX_POLICY} bytes")
     text = await call.payload().read(MAX_POLICY, too_large)
     await _change(call, policy=exact_public(text, call.bucket))
@@ -91,7 +93,7 @@ async def get_ownership(call: Call) -> Response:
 
 async def put_ownership(call: Call) -> Response:
     acl = await _acl(call)
-    ownership = (await call.document()).findtext("Rule/ObjectOwnership")
+    ownership = (await call.document(also=Action.CREATE_BUCKET.value)).findtext("Rule/ObjectOwnership")
     if ownership not in OWNERSHIPS:
         raise S3Error("MalformedXML", f"ObjectOwnership must be one of {', '.join(OWNERSHIPS)}")
     if acl and ownership == NO_ACL:
@@ -139,7 +141,7 @@ async def get_acl(call: Call) -> Response:
 async def put_acl(call: Call) -> Response:
     """Set an ACL.  This needs the right to manage only if it changes something."""
     present = await _acl(call)
-    document = await call.document()
+    document = await call.document(also=ALL_ACTIONS)
     wanted = canned_acl(call)
     if wanted is None:
         wanted = _granted(document)

@@ -10,6 +10,7 @@ from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.versions import id_header
+from dfs.protocol.messages import Action
 
 
 async def get(call: Call) -> Response:
@@ -31,7 +32,7 @@ def tags_in(document: Element) -> list[tuple[str, str]]:
 
 
 async def put(call: Call) -> Response:
-    tags = tags_in(await call.document())
+    tags = tags_in(await call.document(also=Action.DELETE_TAGS.value if call.key else 0))
     limit = MAX_TAGS if call.key else MAX_BUCKET_TAGS
     version_id = await call.change_properties(lambda former: with_tags(former, tags, limit))
     return Response(200, id_header(version_id, call.version_id))

@@ -19,6 +19,7 @@ from dfs.gateway.s3.call import Buckets, Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.errors import DFSError
+from dfs.protocol.messages import Action
 
 PASSED = ("range", "if-range", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "origin")
 """The headers of a visitor that reach GetObject."""
@@ -34,7 +35,7 @@ async def get(call: Call) -> Response:
 
 
 async def put(call: Call) -> Response:
-    document = await call.document()
+    document = await call.document(also=Action.CREATE_BUCKET.value)
     if not call.services.config.website_domains:
         raise S3Error("InvalidRequest", "this gateway serves no websites; start it with --website-domain")
     if unknown := {each.tag for each in document} - {"IndexDocument", "ErrorDocument"}:

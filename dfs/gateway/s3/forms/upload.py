@@ -43,6 +43,11 @@ class Form:
 
     async def store(self, call: Call) -> Response:
         """Upload the file, and answer as the form asks."""
+        if tagging := self.fields.get("tagging"):
+            await call.require()
+            header = urlencode(tags.tags_in(documents.parse(tagging.encode())))
+            call = evolve(call, request=evolve(call.request, headers=call.headers | {"x-amz-tagging": header}))
+
         redirect = self._redirect()
         headers = (await objects.put_object(call)).headers
         if redirect:
@@ -81,7 +86,7 @@ async def read_form(services: Services, request: Request, bucket: str) -> Form:
     if request.length is not None and request.length > max_size + 2 * (MAX_FIELDS + PARSE_STEP):
         raise _too_large(max_size)
     file = _limited(data.file(), min_size, max_size)
-    headers = await _headers(fields)
+    headers = _headers(fields)
     headers["host"] = request.headers.get("host", "")
     if request.length is not None and request.length <= MAX_SMALL:  # so that it can travel together with others
         content = b"".join([piece async for piece in file])
@@ -92,13 +97,11 @@ async def read_form(services: Services, request: Request, bucket: str) -> Form:
     return Form(sender, evolve(request, method="PUT", query={}, headers=headers, body=lambda: file), fields)
 
 
-async def _headers(fields: dict[str, str]) -> dict[str, str]:
+def _headers(fields: dict[str, str]) -> dict[str, str]:
     if unfit := [name for name in fields if name.startswith(NOT_IN_FORMS)]:
         raise S3Error("InvalidArgument", f"a form cannot have the field {unfit[0][:100]}")
     named = {RENAMED.get(name, name): value for name, value in fields.items()}
     headers = {name: value for name, value in named.items() if name in AS_HEADERS or name.startswith("x-amz-")}
-    if fields.get("tagging"):
-        headers["x-amz-tagging"] = urlencode(tags.tags_in(documents.parse(fields["tagging"].encode())))
     return {name: metadata.header_value(value) for name, value in headers.items()}
 
 
