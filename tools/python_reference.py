@@ -70,7 +70,6 @@ PLUMBING = {
     "fs.mirrors.restore_account",
     "fs.mirrors.restore_provider",
     "fs.mirrors.sealed_users",
-    "fs.monitor.gateway_level",
     "fs.monitor.lineage",
     "fs.monitor.look",
     "fs.monitor.look_at",

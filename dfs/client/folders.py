@@ -270,16 +270,6 @@ class Folders:
         await self._change(m.SetPolicy, under(folder), policy)
         self._context.policies.forget()
 
-    async def use_fast_shards(self) -> None:
-        """Give new shards a fast hash in place of a SHA-256, as a new cluster does.  It cannot be taken back.
-
-        Uploads then take less CPU time, but clients older than 0.5.0 cannot read the files.
-
-        :raises BadRequest: a server is too old.
-        """
-        await self._context.ask(m.UseFastShards(), m.Done)
-        self._context.policies.forget()
-
     async def coding(self, folder: str = "", scheme: Scheme | None = None) -> m.Coding:
         """The redundancy policies of all folders, the disks of each machine, and how many bytes wait to be converted.
 

@@ -837,9 +837,6 @@ def precautions(facts: Facts) -> list[Advice]:
     if facts.notifies_nobody:
         reason = "Nobody is told when a disk dies; `dfs notify add` changes that."
         todo.append(Advice("Set up notifications.", reason, link="#/notifications"))
-    if facts.coding and facts.coding.offers_fast_shards and facts.scheme.is_coded:
-        reason = "Large uploads then take up to a third less CPU time. Upgrade all clients to 0.5.0 first."
-        todo.append(Advice("Turn on fast shards.", reason, commands=(("dfs", "redundancy", "--fast-shards"),)))
     return [*_better_scheme(facts), *todo, *_faster_metadata(facts), *_superseded_metadata(facts)]
 
 

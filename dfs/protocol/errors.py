@@ -15,8 +15,6 @@ import enum
 import errno as numbers
 from typing import ClassVar
 
-from dfs.protocol.levels import LEVEL_5, LEVEL_6
-
 CHECK_MTU = "check the MTU of each interface, VPN and tunnel on the way"
 UPLOAD_ANEW = "bring those disks back, or upload the file again from its start (`dfs put --no-resume`)"
 """The hint when an upload has lost a chunk.  Clients recognise that refusal by it, so it must not be reworded."""
@@ -36,7 +34,6 @@ class DFSError(Exception):
     code: ClassVar[int] = 0
     advice: ClassVar[Advice] = Advice.FAIL
     exit_code: ClassVar[int] = 1
-    since: ClassVar[int] = 0  # the feature level that introduced the code; an older peer gets that of a base class
 
     def __init__(self, message: str, hint: str = "", nodes: tuple[str, ...] = (), leader: str = "") -> None:
         super().__init__(message)
@@ -49,10 +46,6 @@ class DFSError(Exception):
         self.hint = hint
         self.nodes = nodes
         self.leader = leader
-
-    def code_for(self, level: int) -> int:
-        """The code by which a peer of this feature level knows the error."""
-        return next(cls.code for cls in type(self).__mro__ if issubclass(cls, DFSError) and cls.since <= level)
 
 
 class InternalError(DFSError):
@@ -256,21 +249,18 @@ class MalformedMessage(BadRequest):
     """The bytes are not a message that the peer knows; it may be older than one of the fields."""
 
     code = 28
-    since = LEVEL_5
 
 
 class TooManyParts(BadRequest):
     """An append or a composition does not fit into one log entry."""
 
     code = 29
-    since = LEVEL_5
 
 
 class NotReady(Unavailable):
     """The server will be able to answer in a moment; nothing is missing in the cluster."""
 
     code = 30
-    since = LEVEL_5
 
     def __init__(self, message: str, hint: str = "ask again", nodes: tuple[str, ...] = (), leader: str = "") -> None:
         super().__init__(message, hint, nodes, leader)
@@ -280,14 +270,12 @@ class Locked(Forbidden):
     """A retention or a legal hold protects the version or the snapshot."""
 
     code = 40
-    since = LEVEL_5
 
 
 class HistoryGone(DFSError):
     """Not all files or changes of that moment are kept any more."""
 
     code = 41
-    since = LEVEL_5
     exit_code = 3
 
 
@@ -295,21 +283,18 @@ class DeleteMarker(FileNotFound):
     """The version is a delete marker, which has no bytes."""
 
     code = 42
-    since = LEVEL_5
 
 
 class Fenced(PreconditionFailed):
     """The writer asked that its changes count only while a certain file is there, and that file is gone."""
 
     code = 43
-    since = LEVEL_5
 
 
 class ClusterFull(NoSpace):
     """The disks take no more uploads, and no space is on its way back.  The hint says what frees the most."""
 
     code = 44
-    since = LEVEL_6
     advice = Advice.FAIL
 
 
@@ -317,7 +302,6 @@ class FileTooLarge(NoSpace):
     """The file is larger than the free space on the disks.  Smaller ones still fit."""
 
     code = 45
-    since = LEVEL_6
     advice = Advice.FAIL
 
 
@@ -336,8 +320,8 @@ def error_of(code: int, message: str, hint: str = "", nodes: tuple[str, ...] = (
     """Rebuild an error from the code and texts that a peer sent or the tables stored.  An unknown code gives
     InternalError.
 
-    Before level 5, three errors were told apart by their words only.  Released clients still look for these words and
-    the tables remember them, so they must not change.
+    Before level 5, three errors were told apart by their words only.  The tables of such releases remember them
+    by the code of their base class.
     """
     cls = BY_CODE.get(code, InternalError)
     if cls is BadRequest and message.startswith("malformed "):

@@ -25,16 +25,12 @@ LEVEL_4 = 4
 
 LEVEL_5 = 5
 """0.3.0: erasure coding; history, snapshots, S3 versions and locks; mirrors; public folders; notify targets."""
-SHARDS_LEVEL = LEVEL_5  # a peer knows the shards of erasure-coded chunks
 MEDIUM_LEVEL = LEVEL_5  # medium files are stored in batches
 
 LEVEL_6 = 6
 """0.4.0: named policies, temporary keys and single sign-on; labels of disks; backups and walks kept in the tables."""
 FAST_HASH_LEVEL = LEVEL_6  # a coded chunk carries the fast hashes of its data shards
-FILTER_LEVEL = LEVEL_6  # an expiry rule may have an ExpiryFilter
-HEARTBEAT_LEVEL = LEVEL_6  # a notify target may be one for heartbeats
 IDLE_LEVEL = LEVEL_6  # one log entry can add all the time for which the cluster was idle
-LARGE_CHUNKS_LEVEL = LEVEL_6  # a peer handles large coded chunks in bounded memory
 SHARD_BATCH_LEVEL = LEVEL_6  # the shards of medium files are stored in batches
 SHORT_CIRCUIT_LEVEL = LEVEL_6  # a client reads the files of chunk servers on its own machine
 
@@ -44,25 +40,21 @@ EVENTS_LEVEL = LEVEL_7  # bucket notifications
 FAST_SHARDS_LEVEL = LEVEL_7  # a shard may be known by its fast hash alone
 LINEAGE_LEVEL = LEVEL_7  # peers exchange their positions in the lineage of the metadata
 SHARED_LEVEL = LEVEL_7  # one request stores from shared memory, and a chunk server says where its replicas lie
-STATEMENTS_LEVEL = LEVEL_7  # policy statements, and the public access block
 
 LEVEL_8 = 8
 """0.6.0: the audit log in the tables; mirrors of all buckets; tallies; folders exempt from backups; skipped events."""
-INDEX_LEVEL = LEVEL_8  # a chunk server lists its index, and footers up to a position
 OUTAGE_LEVEL = LEVEL_8  # `dfs serve` reports its outages
 READMISSION_LEVEL = LEVEL_8  # a forgotten folder that registers is taken in again
 REOPEN_LEVEL = LEVEL_8  # a member's state opens a fork again that was given up as a mere position
 SUPERSEDED_LEVEL = LEVEL_8  # ReportDisks names superseded folders
 TALLY_LEVEL = LEVEL_8  # the lineage has tallies of its changes
 UNSAFE_LEVEL = LEVEL_8  # ReportDisks names unsafe folders
-WHOLE_MIRROR_LEVEL = LEVEL_8  # mirrors of all buckets
 ERASING_LEVEL = LEVEL_8
 """From this level on, a chunk server is told of open forks and of garbage that is in doubt, and the end of a fork adds
 files that are unfinished uploads in the served branch."""
 
 LEVEL_9 = 9
 """0.7.0: stored targets of mirrors; a default history; witnesses and sites; reboots; slow disks; old clusters."""
-UPLOAD_ID_LEVEL = LEVEL_9  # a gateway reads the ids of uploads that begin with a letter
 AGE_LEVEL = LEVEL_9  # a state that is too old to compare is no fork; the tables keep the clocks of more starts
 SPARING_LEVEL = LEVEL_9  # after a fork, the trash keeps what the other branch may have restored
 MIRROR_ALARM_LEVEL = LEVEL_9  # a mirror's errors are timed, its default alarm is an hour, and advice on space names it
@@ -73,7 +65,6 @@ DEFAULT_HISTORY_LEVEL = LEVEL_9  # buckets inherit a window of history and sched
 MESSAGE_LEVEL = LEVEL_9  # a gateway sends an admin's own message to the targets of notifications
 STORED_TARGET_LEVEL = LEVEL_9  # the tables keep a mirror's target and its left-out buckets; `dfs serve` runs it
 SITE_LEVEL = LEVEL_9  # the census counts the lost sites that are survived, and a witness tells its site
-WITNESS_LEVEL = LEVEL_9  # `dfs serve` knows a witness by the name of its member, and leaves it its vote
 CROWDING_LEVEL = LEVEL_9  # the leader may put more shards on a machine than the policy says, if the others are full
 REBOOT_LEVEL = LEVEL_9  # a chunk server says that it stops, and repair waits for a whole machine
 RESERVED_PARTS_LEVEL = LEVEL_9  # a part of a multipart upload, and a recipe, may have a reserved id
@@ -84,8 +75,8 @@ LEVEL_10 = 10
 LEVEL = LEVEL_10
 """This program's feature level: no ``Since`` in its messages is higher."""
 
-OLDEST_LEVEL = LEVEL_8
-"""The floor: servers of a lower level are refused, clients are not.  See doc/adr/floor.md."""
+OLDEST_LEVEL = LEVEL_9
+"""The floor: Hello refuses every peer of a lower level, server or client.  See doc/adr/floor.md."""
 
 RELEASE_OF_LEVEL = {
     LEVEL_0: "0.1.0",

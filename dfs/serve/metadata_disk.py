@@ -16,7 +16,6 @@ from attrs import evolve
 
 from dfs.disk.watermarks import Fullness, watermarks_of
 from dfs.health.capacity import tables_length
-from dfs.protocol.levels import WITNESS_LEVEL
 from dfs.protocol.messages import Members
 from dfs.runtime.address import parse_address
 from dfs.runtime.disk_names import disk_of, is_metadata_disk, is_witness, machine_of
@@ -47,14 +46,11 @@ def _beside(host: str, disks: Collection[DiskView]) -> DiskView:
     )
 
 
-def why_no_vote(level: int, machines: int) -> str:
+def why_no_vote(machines: int) -> str:
     """Return why a witness must not get a member yet, as the end of a message that begins with its folder; or "".
 
-    :param level: the cluster's feature level.  An older `dfs serve` would remove the member.
     :param machines: how many store files.  Beside only one, a witness would be one more thing that can stop it.
     """
-    if level < WITNESS_LEVEL:
-        return "gets no vote until all machines are upgraded"
     return "gets no vote until a second machine stores files" if machines < 2 else ""
 
 

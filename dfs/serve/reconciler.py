@@ -18,7 +18,6 @@ from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import DFSError, Unavailable
 from dfs.health import Health
-from dfs.protocol.levels import FAILED_START_LEVEL, STORED_TARGET_LEVEL
 from dfs.protocol.messages import Backups, GetStatus, LineageReport, Members, NodeInfo, Status
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
@@ -172,7 +171,7 @@ class Reconciler:
         await self.branches.remember()
         set_aside.discard_removed_members(machine, served)
 
-        seen = await self._observe(client, status, served.level)
+        seen = await self._observe(client, status)
         heard = (node for node in seen.listed if node.state not in SILENT_STATES and has_reported(node))
         self._servers.note_serving(node.name for node in heard)
         await self._report_disks(client, seen, served)
@@ -183,7 +182,7 @@ class Reconciler:
 
         if seen.backups is not None and machine.is_local(seen.members.leader or "") and not plan.is_adding:
             self._backups.poll(machine.login, seen.backups)
-        if served.level >= STORED_TARGET_LEVEL and any(record.has_chunks for _, record in machine.in_use()):
+        if any(record.has_chunks for _, record in machine.in_use()):
             with suppress(DFSError):  # a takeover is refused while the metadata is read-only; the next round asks again
                 self._servers.mirrors.update(machine.name, await client.mirrors.claim(machine.name))
         scheme = self._actor.scheme or seen.scheme
@@ -191,7 +190,7 @@ class Reconciler:
 
     # ---- observing
 
-    async def _observe(self, client: Client, status: ClusterStatus, level: int) -> Observation:
+    async def _observe(self, client: Client, status: ClusterStatus) -> Observation:
         listed = tuple(await client.operator.nodes())
         members = await client.membership.members()
         coding = await client.folders.coding()
@@ -200,7 +199,7 @@ class Reconciler:
             backups = await client.backups.state()
 
         machine = self._machine
-        no_vote = why_no_vote(level, len({host_of(node.address) for node in listed}))
+        no_vote = why_no_vote(len({host_of(node.address) for node in listed}))
         self._metadata.check(status.files, sum(node.chunks for node in listed), no_vote)
         disks = self._observe_disks(members)
         data_disks = data_disk_views(listed, disks, machine.host)
@@ -304,8 +303,7 @@ class Reconciler:
         shortage = self._servers.shortage or self._index_memory.warning(self._machine.name, own)
         report = labels.report(self._machine, self._metadata.unfit, kept, shortage)
         report = evolve(report, superseded=labels.superseded(self._machine, kept), unsafe=labels.unsafe(self._machine))
-        if served.level >= FAILED_START_LEVEL:
-            report = evolve(report, failed=labels.failed_starts(self._machine, self._servers))
+        report = evolve(report, failed=labels.failed_starts(self._machine, self._servers))
         await client.monitor.report_disks(evolve(report, stray=await self._split_brain.find(seen.nodes)))
 
     # ---- where the members are

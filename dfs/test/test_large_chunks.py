@@ -18,9 +18,7 @@ from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.options import TransferOptions
 from dfs.client.upload.sources import from_iterator
 from dfs.codec import erasure
-from dfs.metaserver.requests import policies
 from dfs.metaserver.tables import schema
-from dfs.protocol.levels import LEVEL
 from dfs.protocol.values import CHUNK_SIZE, PIECE
 from dfs.runtime.budget import Budget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -119,13 +117,6 @@ class ChoiceTests(Case):
         self.assertEqual(self.advice(), 8 * MIB)
         self.start(capacity=256 * MIB)
         self.assertEqual(self.stored(self.client.put_local(DATA), "d/path", DATA), CHUNK_SIZE)
-
-    def test_older_peers(self):
-        """An older client is not told a field that it refuses."""
-        self.start()
-        self.assertEqual(self.advice(), 8 * MIB)
-        self.patch(policies, "LARGE_CHUNKS_LEVEL", LEVEL + 1)
-        self.assertEqual(self.advice(), 0)
 
 
 def refuse(*_):

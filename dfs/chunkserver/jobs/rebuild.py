@@ -20,8 +20,6 @@ from dfs.chunkserver.store.founding import Founding
 from dfs.chunkserver.store.index import LAST, POSITION, ListedReplica
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, ReplicaCorrupt, ReplicaNotFound, WrongCluster
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import INDEX_LEVEL, LINEAGE_LEVEL
 from dfs.protocol.limits import MAX_INDEX_PAGE, MAX_REPLICA_PAGE
 from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, IndexPage, ListIndex, ListReplicas, ReplicaPage
 from dfs.protocol.messages.rebuild import INDEX_ROW
@@ -64,18 +62,15 @@ class RebuildRequests:
         self._end = end
         self._pages = 0
 
-    async def answer(
-        self, request: ListReplicas | ListIndex | AdoptCluster, peer: PeerInfo
-    ) -> ReplicaPage | IndexPage | Done:
+    async def answer(self, request: ListReplicas | ListIndex | AdoptCluster) -> ReplicaPage | IndexPage | Done:
         if isinstance(request, AdoptCluster):
             return await self.adopt(request)
         if isinstance(request, ListIndex):
             return self.index_page(request)
 
         page = await self.page(request)
-        if peer.level >= LINEAGE_LEVEL:
-            page = evolve(page, position=self._store.fork_evidence.oldest)
-        if peer.level >= INDEX_LEVEL and request.upto is None:
+        page = evolve(page, position=self._store.fork_evidence.oldest)
+        if request.upto is None:
             page = evolve(page, remaining=self._store.index.count_above(page.upto))
         return page
 

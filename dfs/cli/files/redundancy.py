@@ -42,8 +42,6 @@ STUCK_TIMEOUT = 60.0  # seconds with an obstacle and without progress after whic
 
 async def redundancy(client: Client, options: argparse.Namespace, reactor: IReactorTime, threads: IThreads) -> int:
     """`dfs redundancy`: set a bucket's scheme, or without a scheme show what is set."""
-    if options.fast_shards:
-        return await _use_fast_shards(client, options, threads)
     folder = None if options.folder is None else folder_named(options.folder)
     if folder is not None and folder != top_folder(folder):
         raise UsageError("redundancy is set for buckets only", f"use {top_folder(folder.lstrip('/'))!r}, or /")
@@ -68,18 +66,6 @@ async def redundancy(client: Client, options: argparse.Namespace, reactor: IReac
     elif is_unfinished:
         print(f"dfs: {_progress(coding)}", file=sys.stderr)
     return 5 if is_unfinished else 0
-
-
-async def _use_fast_shards(client: Client, options: argparse.Namespace, threads: IThreads) -> int:
-    if (await client.folders.coding()).offers_fast_shards and not options.yes:
-        price = "Clients older than 0.5.0 cannot read files with fast shards, and this cannot be undone"
-        await _confirm(price, "turn them on", options, threads)
-    await client.folders.use_fast_shards()
-    if options.json:
-        print_json({"fast_shards": True})
-    else:
-        print("New shards get a fast hash. Stored files get one when their redundancy changes.")
-    return 0
 
 
 async def _confirm(consequence: str, action: str, options: argparse.Namespace, threads: IThreads) -> None:
@@ -246,17 +232,12 @@ def _flags(parser: Parser) -> None:
         help="K+M for K data and M parity shards, N for N copies, or auto for the best that fits",
     )
     parser.add_argument("--off", action="store_true", help="follow the default again; the scheme `unset` does the same")
-    parser.add_argument(
-        "--fast-shards", action="store_true", help="hash new shards as a new cluster does, for faster uploads"
-    )
     parser.add_argument("--yes", action="store_true", help="do not ask, even if fewer lost disks are survived")
     parser.add_argument("--dry-run", action="store_true", help="only say what it would cost and survive")
     parser.add_argument("--wait", action="store_true", help="return when all files are stored as is set")
 
 
 def _check(options: argparse.Namespace) -> None:
-    if options.fast_shards and (options.folder is not None or options.off or options.dry_run or options.wait):
-        raise UsageError("--fast-shards holds for the whole cluster", "give it alone, or with --yes")
     if options.off:
         if options.folder is None or options.scheme is not None:
             raise UsageError("--off takes a folder and no scheme", "as in `dfs redundancy photos/ --off`")

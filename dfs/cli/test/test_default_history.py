@@ -1,10 +1,7 @@
 """History and schedules that are set once for all buckets, on a simulated cluster."""
 
 from dfs.cli.test.test_history import HistoryCase
-from dfs.client.errors import BadRequest
-from dfs.metaserver.requests.history import _completed
 from dfs.metaserver.tables import schema
-from dfs.protocol import messages as m
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.test.marks import slow
 
@@ -101,15 +98,3 @@ class DefaultTests(HistoryCase):
         self.do(self.fs.folders.rename("moved", "q"))
         self.wait(20)
         self.assertEqual(self.held("q/"), 1)
-
-    def test_older_client(self):
-        """It leaves an exception as it is, and cannot shorten an inherited window unasked."""
-        off = m.HistorySettings(is_window_off=True)
-        default = m.HistorySettings(2000)
-        info = m.FolderInfo(True, True, 0, m.FolderSettings(history=off), default_history=default)
-        request = _completed(m.SetHistory(None, "p/", m.HistorySettings(feed=True), m.HistorySettings()), info)
-        self.assertEqual((request.history, request.former), (m.HistorySettings(feed=True, is_window_off=True), off))
-
-        info = m.FolderInfo(True, True, 0, m.FolderSettings(), default_history=default)
-        shorter = m.SetHistory(None, "p/", m.HistorySettings(1000), m.HistorySettings())
-        self.assertRaises(BadRequest, _completed, shorter, info)

@@ -13,8 +13,7 @@ from dfs.client.past.versions import Versions
 from dfs.client.upload import begin
 from dfs.client.upload.sources import FileBody
 from dfs.disk.watermarks import MIB, watermarks_of
-from dfs.metaserver.requests import full_disks, space_use
-from dfs.protocol.levels import LEVEL
+from dfs.metaserver.requests import space_use
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import CheckRoom, Done, Fork, MirrorReport, MirrorStep, Remedy
 from dfs.protocol.messages.folders import Locking
@@ -91,16 +90,13 @@ class SpaceTests(test_history.HistoryCase):
         self.step(MirrorStep.FINISH, MirrorReport())
 
     def test_mirror_that_fails(self):
-        """Neither the trash nor the history is advised for what it keeps.  An older client is told no remedy."""
+        """Neither the trash nor the history is advised for what it keeps."""
         self.mirrored("the target is away")
         self.assertEqual((self.space().remedy, self.space().frees), (Remedy.REMOVE_MIRROR, 1000))
         self.dfs("trash empty --yes")
         use = self.space()
         self.assertIn("let the mirror cloud catch up, which frees up to 1000 B;", use.advice)
 
-        patch = self.patch(full_disks, "MIRROR_ALARM_LEVEL", LEVEL + 1)
-        self.assertEqual(self.space().remedy, Remedy.DELETE_FILES)
-        patch.restore()
         self.dfs(use.command.removeprefix("dfs "))
         self.assertEqual(self.space().snapshots, 0)
 

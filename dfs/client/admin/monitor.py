@@ -30,8 +30,6 @@ from dfs.health.assessment import assess
 from dfs.health.capacity import used_space
 from dfs.health.facts import Facts
 from dfs.health.layout import layout_of
-from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.messages import (
     Authority,
     Backups,
@@ -40,7 +38,6 @@ from dfs.protocol.messages import (
     GetAuthority,
     GetBackups,
     GetChunkMetrics,
-    GetGatewayLevel,
     GetLineage,
     GetMembers,
     GetMetrics,
@@ -70,7 +67,6 @@ from dfs.protocol.messages import (
     SpaceUse,
     Status,
     Trends,
-    Understood,
     Unprotected,
     Usage,
 )
@@ -247,13 +243,6 @@ class Monitor:
     async def report(self, report: ReportGateway) -> None:
         """For gateways: send their counters to the leader."""
         await self._context.ask(report, Done)
-
-    async def gateway_level(self) -> int:
-        """For gateways: ask the leader for a feature level that all gateways have."""
-        try:
-            return (await self._context.ask(GetGatewayLevel(), Understood)).level
-        except UnknownRequest:
-            return LEVEL_8
 
     async def poll_notifications(self, poll: PollNotifications) -> Notifications:
         """For gateways: ask the leader who sends notifications, and to whom."""

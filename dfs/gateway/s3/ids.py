@@ -13,20 +13,18 @@ import re
 from base64 import b64decode, urlsafe_b64encode
 
 from dfs.gateway.s3.errors import S3Error
-from dfs.protocol.levels import UPLOAD_ID_LEVEL
 
 _TOKEN_MARK = "k."  # base64 has no dot
 _is_number = re.compile(r"[0-9_]+(e-?[0-9_]+)?|0[box][0-9a-f_]+", re.IGNORECASE).fullmatch
 
 
-def show_upload_id(upload_id: int, gateway_level: int) -> str:
-    """The text of an upload's id, in a form that all gateways of this feature level read."""
-    mark = "u" if gateway_level >= UPLOAD_ID_LEVEL else ""
-    return f"{mark}{upload_id:016x}"
+def show_upload_id(upload_id: int) -> str:
+    """The text of an upload's id."""
+    return f"u{upload_id:016x}"
 
 
 def parse_upload_id(text: str) -> int:
-    """Parse an upload's id of either form.  Raises S3Error."""
+    """Parse an upload's id.  One that began before an upgrade may lack the letter.  Raises S3Error."""
     if not re.fullmatch("u?[0-9a-f]{16}", text):
         raise S3Error("NoSuchUpload", "there is no upload of this id")
     return int(text.removeprefix("u"), 16)
@@ -35,8 +33,8 @@ def parse_upload_id(text: str) -> int:
 def show_token(key: str) -> str:
     """The continuation token of the listing that goes on after this key.
 
-    It is the key in base64.  That reads as a number only for a few keys, each of which begins outside ASCII.  Only
-    those get a mark, because a gateway of 0.6.0 refuses it.
+    It is the key in base64.  That reads as a number only for a few keys, each of which begins outside ASCII.  Those
+    get a mark.
     """
     token = urlsafe_b64encode(key.encode()).decode()
     return _TOKEN_MARK + token if _is_number(token) else token

@@ -34,11 +34,6 @@ WANTED_CHECKSUM = f"{metadata.S3}checksum"  # of an open upload: the algorithm, 
 OWNERS = {"Initiator": OWNER, "Owner": OWNER, "StorageClass": "STANDARD"}
 
 
-async def _gateway_level(call: Call) -> int:
-    """A feature level that all gateways have.  The client may hand an upload's id to any of them."""
-    return await (await call.services.client()).monitor.gateway_level()
-
-
 async def _upload(call: Call) -> MultipartUpload:
     return await call.fs.multipart.get(call.name, parse_upload_id(call.query["uploadId"]))
 
@@ -77,9 +72,8 @@ async def create(call: Call) -> Response:
         with suppress(FileNotFound):
             await call.fs.stat(call.name)
             raise conditions.failed()
-    level = await _gateway_level(call)
     upload = await call.fs.multipart.begin(call.name, properties, call.services.config.replication, lock=lock)
-    result = {"Bucket": call.bucket, "Key": call.key, "UploadId": show_upload_id(upload.upload_id, level)}
+    result = {"Bucket": call.bucket, "Key": call.key, "UploadId": show_upload_id(upload.upload_id)}
     return answer("InitiateMultipartUploadResult", result, headers)
 
 
@@ -226,7 +220,6 @@ async def list_uploads(call: Call) -> Response:
     prefix, delimiter, marker, id_marker = (call.query.get(name, "") for name in names)
     limit = call.limit("max-uploads")
     encode = encoder(call)
-    level = await _gateway_level(call)
     after = call.folder + marker, parse_upload_id(id_marker) if id_marker else LAST_ID
     uploads: list[dict[str, Any]] = []
     folders: list[dict[str, str]] = []
@@ -241,7 +234,7 @@ async def list_uploads(call: Call) -> Response:
             continue
         if more := len(uploads) + len(folders) == limit:
             break
-        last, last_id = (folder, "") if folder else (key, show_upload_id(upload.upload_id, level))
+        last, last_id = (folder, "") if folder else (key, show_upload_id(upload.upload_id))
         if folder:
             folders.append({"Prefix": encode(folder)})
         else:

@@ -1,7 +1,6 @@
 """Bucket notifications through a gateway on a simulated cluster.  `dfs sim --focus events` adds the faults."""
 
 import json
-from types import SimpleNamespace
 
 from dfs.client import EventRule, Properties, Provenance
 from dfs.client.api import connect
@@ -19,7 +18,7 @@ from dfs.metaserver.apply.files import feed, subscriptions
 from dfs.metaserver.background import feed_readers
 from dfs.metaserver.tables import history
 from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.messages import EventId, PollNotifications, SkipEvent
+from dfs.protocol.messages import EventId, SkipEvent
 from dfs.protocol.messages import events as event_messages
 from dfs.test.marks import slow
 
@@ -397,19 +396,6 @@ class SendingTests(EventCase):
         self.do(self.fs.notify.keep_position("box/", "app", 1 << 60, 1))
         self.app.refuses = lambda document: False
         self.assertEqual(self.delivered(after=5.0), ["Put box/a"])
-
-    def test_older_gateway(self):
-        """It is not given these targets, which it would post problems to, and it does not stay the sender."""
-        handle = self.cluster.leader().program._service._handlers[PollNotifications]
-        poll = SimpleNamespace(level=6), PollNotifications("older", 0, ()), None
-        older = self.do(handle(*poll))
-        self.assertEqual((older.deliveries, older.sender), ((), "gateway"))
-        self.notifier.stop()
-        self.wait(16.0)
-        self.assertEqual(self.do(handle(*poll)).sender, "older")
-        self.notifier.start("gateway")
-        self.wait(3.0)
-        self.assertEqual(self.do(self.fs.notify.list()).sender, "gateway")
 
 
 class ListenerTests(EventCase):

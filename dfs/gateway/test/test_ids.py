@@ -2,20 +2,12 @@
 
 import contextlib
 from base64 import urlsafe_b64decode
-from functools import partial
 from random import Random
-from types import SimpleNamespace
 
-from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.s3 import ids, versions
 from dfs.gateway.test.simulated import BOX, GatewayCase
-from dfs.metaserver.requests.metrics import GATEWAY_SILENCE
-from dfs.protocol import messages as m
-from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.levels import LEVEL, LEVEL_8
-from dfs.protocol.messages import table
 
 FORMER_ID = "^[0-9a-f]{16}$"  # all that 0.6.0 reads
 CENTURY_US = 100 * 366 * 86_400 * 10**6
@@ -42,8 +34,8 @@ class FormTests(SynchronousTestCase):
         """Also those whose hex digits are a decimal number, with or without an exponent."""
         for alphabet in ("0123456789", "00000123456789e", "0123456789abcdef") * 500:
             upload_id = int(self.numerals(alphabet, 16), 16)
-            self.assertEqual(ids.parse_upload_id(handed_back(ids.show_upload_id(upload_id, LEVEL))), upload_id)
-            self.assertEqual(ids.parse_upload_id(ids.show_upload_id(upload_id, LEVEL_8)), upload_id)
+            self.assertEqual(ids.parse_upload_id(handed_back(ids.show_upload_id(upload_id))), upload_id)
+            self.assertEqual(ids.parse_upload_id(f"{upload_id:016x}"), upload_id)
 
     def test_tokens(self):
         """Also those of keys whose base64 is a number.  All others are as 0.6.0 reads them."""
@@ -80,37 +72,12 @@ class GatewayTests(GatewayCase):
         self.assertEqual([each for each in (*texts, token) if handed_back(each) != each], [])
         self.assertEqual(self.s3.list_objects_v2(**BOX, ContinuationToken=token)["Contents"][0]["Key"], "\u04ce6")
 
-    def test_beside_an_older_gateway(self):
-        """Ids have the former form until that gateway is gone.  Its uploads go on afterwards."""
-        reported = partial(
-            self.cluster.leader().program._service.metrics.report_gateway, SimpleNamespace(level=LEVEL_8)
-        )
-        report = m.ReportGateway("older:9000", "", m.Metrics(0, 0, 0, 0, 0, (), (), None))
-        self.cluster.run(reported(report))
-        former = self.begin_upload()
+    def test_former_id(self):
+        """An upload that began before ids had a letter goes on under the id that its client has."""
+        former = self.begin_upload().removeprefix("u")
         self.assertRegex(former, FORMER_ID)
-        self.assertEqual(self.s3.list_multipart_uploads(**BOX)["Uploads"][0]["UploadId"], former)
-
-        self.cluster.run(self.fs.monitor.report(report))  # it is upgraded
-        self.assertNotRegex(self.begin_upload(), FORMER_ID)
         self.s3.upload_part(**BOX, Key="k", UploadId=former, PartNumber=1, Body=b"x")
         listed = self.s3.list_multipart_uploads(**BOX)["Uploads"][0]["UploadId"]
         for text in (former, listed):
             page = self.s3.list_parts(**BOX, Key="k", UploadId=text)
             self.assertEqual((page["UploadId"], len(page["Parts"])), (text, 1))
-
-        self.cluster.run(reported(evolve(report, name="lost:9000")))
-        self.cluster.world.run(GATEWAY_SILENCE)
-        self.assertNotRegex(self.begin_upload(), FORMER_ID)
-
-    def test_under_an_older_leader(self):
-        """It cannot tell the level of the gateways, so ids have the former form."""
-        decode = table.decode
-
-        def older(code, body):
-            if isinstance(message := decode(code, body), m.GetGatewayLevel):
-                raise UnknownRequest("this server does not know the request")
-            return message
-
-        self.patch(table, "decode", older)
-        self.assertRegex(self.begin_upload(), FORMER_ID)

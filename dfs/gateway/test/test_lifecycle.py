@@ -2,9 +2,6 @@
 
 from email.utils import formatdate
 
-from attrs import evolve
-
-from dfs.client.errors import BadRequest
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, Right, Rule
 from dfs.simulation.cluster.cluster import ClusterSettings
@@ -156,16 +153,6 @@ class RuleTests(GatewayCase):
             s3.put_object_tagging(**each, Tagging={"TagSet": [DRAFT]})
         advance(15)
         self.assertEqual(left(), [4])
-
-    def test_older_client(self):
-        """It sees no rule without its filter, and cannot write back what it sees."""
-        run, older, plain = self.cluster.run, self.cluster.client().files, ExpiryRule("box/tmp/", 1000)
-        caller = older._context.caller._caller
-        caller.identity = evolve(caller.identity, level=5)
-        run(older.folders.set_expiry("box", [plain]))
-        run(self.fs.folders.set_expiry("box", [ExpiryRule("box/", 1000, filter=DRAFTS), plain], [plain]))
-        self.assertEqual(run(older.folders.expiry("box")), (plain,))
-        self.assertIn("upgrade", self.assertRaises(BadRequest, run, older.folders.set_expiry("box", [plain])).message)
 
     def test_edits_keep_filters_apart(self):
         """An age for all files does not change the rule for some, nor the reverse.  Only matching files are counted."""

@@ -14,16 +14,12 @@ from dfs.client.small.long_part import ARRIVAL_TIMEOUT
 from dfs.client.upload import upload
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.apply import commands
-from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.tables import schema
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest
-from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.redundancy import is_shard, position_of
 from dfs.protocol.values import CHUNK_SIZE, PartKey
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.cluster.inspection import leader_of
-from dfs.simulation.scenarios.scenario import refused
 from dfs.test.marks import slow
 from dfs.test.test_large_chunks import rows
 
@@ -111,7 +107,7 @@ class SocketTests(Case):
         self.assert_completes()
 
     def test_false_keys(self):
-        """No id is reserved for a backup, a false recipe or a foreign upload.  The old kind of batch takes no part."""
+        """No id is reserved for a backup, a false recipe or a foreign upload."""
         context = self.fs._context
         upload_id = self.cluster.run(self.fs.multipart.begin("box/a")).upload_id
         copy_id = self.cluster.run(self.fs.copy("box/source", "box/copy")).file_id
@@ -124,8 +120,6 @@ class SocketTests(Case):
         uploads = tuple(m.NewUpload(name, 1, part=key) for name, key in keys)
         answer = self.cluster.run(context.ask(m.ReserveUploads(CHUNK_SIZE, 3, uploads), m.UploadsGranted))
         self.assertEqual([bool(each.granted) for each in answer.outcomes], [True, False, False, False])
-        old = context.mutate(lambda operation: m.CreateUploads(operation, CHUNK_SIZE, 3, uploads), m.UploadsGranted)
-        self.cluster.run(refused(old, BadRequest))
 
 
 class SharedMemoryTests(Case):
@@ -219,14 +213,6 @@ class SharedMemoryTests(Case):
         self.advance(1.0)
         self.assertEqual(self.fs._context.shared_memory._in_use, 1)
         self.assertEqual([self.answer(socket).status for socket in sockets], [200, 200])
-
-    @slow
-    def test_older_member(self):
-        """While a metadata member of 0.6.0 may be left, every part is a stream."""
-        self.patch(FeatureLevel, "has", lambda _, level: level <= LEVEL_8)
-        self.advance(POLICY_TTL + 1)
-        self.assertEqual([self.send(1, LONG), self.send(2, SMALL)], [3, 3])
-        self.assert_completes()
 
 
 class SlowSenderTests(Case):

@@ -4,12 +4,9 @@ import json
 from datetime import UTC, datetime, timedelta
 from hashlib import pbkdf2_hmac
 from ipaddress import ip_network
-from types import SimpleNamespace
 
-from attrs import evolve
 from twisted.internet.address import IPv4Address
 
-from dfs.client.admin.users import SIGNING_KEY_LIFE, parse_policy
 from dfs.client.api import connect
 from dfs.client.errors import FileGone
 from dfs.client.s3_formats.s3_metadata import with_tags
@@ -25,9 +22,7 @@ from dfs.metaserver.access import own_keys
 from dfs.metaserver.access.audit import COUNTING_INTERVAL
 from dfs.metaserver.access.test.test_guard import LARGE, collect
 from dfs.protocol import messages as m
-from dfs.protocol.connection.connection import Connection
-from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
-from dfs.protocol.messages import table
+from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable
 from dfs.protocol.values import Properties
 from dfs.test.marks import slow
 
@@ -68,26 +63,6 @@ class RightsCase(GatewayCase):
     def audit(self, **filters):
         self.clock.advance(2)
         return self.do(self.users.audit(**filters))
-
-
-def at_level_7(call):
-    """Connection.call, as if each peer had said that it has level 7."""
-
-    def older(connection, *arguments, **options):
-        connection.peer = evolve(connection.peer, level=7)
-        return call(connection, *arguments, **options)
-
-    return older
-
-
-def refusing_level_8(decode):
-    def older(code, body):
-        message = decode(code, body)
-        if isinstance(message, m.AsUser) and message != table.for_level(message, 7):
-            raise BadRequest("bytes follow the message")
-        return message
-
-    return older
 
 
 class ConditionTests(RightsCase):
@@ -162,13 +137,6 @@ class ConditionTests(RightsCase):
             answer = console("POST share", {"name": "box/a", "seconds": 60}, page | {"X-Forwarded-Proto": "https"})
             self.assertIn(f'"link": "{start}'.encode(), answer.content)
 
-    def test_older_leader(self):
-        """A leader of level 7 is sent no field that it would refuse."""
-        self.patch(Connection, "call", at_level_7(Connection.call))
-        self.patch(table, "decode", refusing_level_8(table.decode))
-        headers = self.signed("GET", "/box/a", {"X-Forwarded-For": "192.0.2.1"})
-        self.assertEqual(self.ask("GET", "/box/a", headers=headers).status, 200)
-
     def test_every_front_end(self):
         """A condition holds in the console and for dfs's own clients too.  An older gateway, which sends no facts, gets
         nothing by it, and its own checks see no wider rights."""
@@ -240,24 +208,6 @@ class ConditionTests(RightsCase):
         self.assertEqual(self.do(self.users.public()), [m.Rule("box/", m.Right.READ)])
         self.assertRaises(BadRequest, self.do, self.users.set_public("box/more/", m.Right.LIST))
         self.do(self.users.set_public("box/", 0))
-        self.assertEqual(outcome(self.s3.get_bucket_policy), "NoSuchBucketPolicy")
-
-    def test_older_client_makes_private(self):
-        """A client of 0.4.0 sees no statements.  It can remove them, and is told why it cannot add a prefix."""
-        given = statement("GetObject", "box/*.jpg", Principal="*")
-        self.s3.put_bucket_policy(**BOX, Policy=policy(given))
-        handle = self.cluster.leader().program._service._handlers[m.SetPublic]
-        session = self.do(self.fs.cluster_time_ms()).to_bytes(8) + bytes(8)
-
-        def change(number, level, *rules, former=()):
-            request = m.SetPublic(m.Operation(session, number, 0), "box/", m.PublicPolicy(rules), 0, former)
-            self.do(handle(SimpleNamespace(level=level), request, None))
-
-        prefix = m.Rule("box/more/", m.Right.READ)
-        self.assertRaises(PreconditionFailed, change, 1, 7)
-        self.assertRaises(PreconditionFailed, change, 2, 6, former=(prefix,))
-        self.assertRaises(BadRequest, change, 3, 6, prefix)
-        change(4, 6)
         self.assertEqual(outcome(self.s3.get_bucket_policy), "NoSuchBucketPolicy")
 
     def test_nothing_to_delete(self):
@@ -422,18 +372,6 @@ class KeyTests(RightsCase):
         self.denied(own.change_key("bob", self.do(own.get("bob")).keys[-1], m.KeySettings(m.KeyTerms("q"))))
         given = self.do(self.users.new_key("bob", settings=m.KeySettings(m.KeyTerms("q"))))
         self.do(own.enable("bob", given.key, on=False))
-
-    def test_older_client_keeps_the_statements(self):
-        """A client of 0.4.0 sends a key's policy back without them when it changes anything else of the key."""
-        self.ann(*USUAL)
-        own = parse_policy("", policy(statement("GetObject", "box/?")).encode())
-        self.do(self.users.new_key("ann", s3_keys=("job", "job-secret"), settings=m.KeySettings(own_policy=own)))
-        for secret in None, "other-secret":
-            key = self.do(self.users.get("ann")).keys[-1]
-            seen = m.KeySettings(own_policy=evolve(self.do(self.users.policy(key.terms.policy)), statements=()))
-            self.do(self.users.change_key("ann", key, seen, secret))
-            self.clock.advance(SIGNING_KEY_LIFE)
-            self.assertEqual(outcome(self.boto(("job", secret or "job-secret")).get_object, Key="a"), "")
 
     def test_console(self):
         """It gives a key its own policy and end."""

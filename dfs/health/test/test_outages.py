@@ -1,6 +1,5 @@
 """The problem of a `dfs serve` that serves nothing."""
 
-from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.health.assessment import assess, unreachable
@@ -8,8 +7,6 @@ from dfs.health.outages import TRANSIENT_CAUSES, problem_of
 from dfs.health.test.clusters import served
 from dfs.health.test.test_assessment import NO_LEADER, alarms
 from dfs.protocol import messages as m
-from dfs.protocol.messages import table
-from dfs.protocol.test.samples import samples
 
 LINE = m.ServeLine("nas", ("/mnt/1", "/mnt/my disk"), "/ssd", "/etc/dfs.key")
 WITHOUT_RECOVERY = TRANSIENT_CAUSES | {"full-disks", "too-old", "no-disk", "no-election", "serve-ended"}
@@ -55,8 +52,3 @@ class OutageTests(SynchronousTestCase):
         reported = tuple(map(outage, ("novel", "missing-members", "full-disks")))
         self.assertEqual(assess(served(silent=[0, 1], outages=reported, **NO_LEADER)).problems[0].subject, "full-disks")
         self.assertEqual(assess(served(outages=reported)).problems, ())
-
-    def test_older_clients(self):
-        """They get the status without it."""
-        status = next(message for _, _, message in samples() if isinstance(message, m.Status))
-        self.assertEqual(table.for_level(evolve(status, outages=(outage("forked"),)), 7), status)

@@ -38,8 +38,8 @@ MAX_LATE = 1024  # such entries
 MAX_GRANTED = 16_384  # uploads whose writers are remembered; beyond it the oldest is forgotten
 
 BY_NAME = frozenset((
-    m.CreateUpload, m.CreateUploads, m.ReserveUploads, m.ResumeUpload, m.BeginMultipart, m.AbortUpload, m.AbortReserved,
-    m.StoreFiles, m.FinishCodedUploads, m.CommitFile, m.CommitFiles, m.CompleteMultipart,
+    m.CreateUpload, m.ReserveUploads, m.ResumeUpload, m.BeginMultipart, m.AbortUpload, m.AbortReserved,
+    m.StoreFiles, m.FinishCodedUploads, m.CommitFile, m.CompleteMultipart,
     m.DeleteFile, m.DeleteFiles, m.RenameFolder,
 ))  # fmt: skip
 """Requests whose success says nothing about their names.  They get a line for each name that they really change."""

@@ -15,11 +15,11 @@ from dfs.protocol import messages as m
 from dfs.protocol.audit_lines import Line, action_text
 from dfs.protocol.errors import PermissionDenied, error_of
 from dfs.protocol.messages import NotifyTarget, Operation, RevokeKeys
-from dfs.protocol.messages.rights import DELETE, PUT, Chunks, Rank, Rights, name_of, on_name
+from dfs.protocol.messages.rights import DELETE, Chunks, Rank, Rights, name_of, on_name
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import access_key_id
 
-BATCHES = (m.CreateUploads, m.ReserveUploads, m.StoreFiles, m.FinishCodedUploads, m.CommitFiles, m.DeleteFiles)
+BATCHES = (m.ReserveUploads, m.StoreFiles, m.FinishCodedUploads, m.DeleteFiles)
 """Requests whose names have nothing to do with one another."""
 
 
@@ -92,14 +92,6 @@ def describe_refused_items(request: object, answer: object) -> Iterator[Line]:
         for file, deleted in zip(request.files, answer.outcomes, strict=False):
             if deleted.refusal is not None:
                 yield _refused(DELETE, file.name, file.file_id, deleted.refusal)
-    elif isinstance(request, m.CommitFiles) and isinstance(answer, m.FilesCommitted):
-        for finished, committed in zip(request.files, answer.outcomes, strict=False):
-            if committed.refusal is not None:
-                yield _refused(PUT, None, finished.file_id, committed.refusal)
-    elif isinstance(request, m.CreateUploads) and isinstance(answer, m.UploadsGranted):
-        for upload, begun in zip(request.uploads, answer.outcomes, strict=False):
-            if begun.refusal is not None:
-                yield _refused(PUT, upload.name, None, begun.refusal)
 
 
 def _refused(actions: int, name: str | None, file_id: int | None, refusal: m.Refusal) -> Line:

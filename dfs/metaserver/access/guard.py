@@ -40,16 +40,13 @@ from dfs.protocol import messages as m
 from dfs.protocol.audit_lines import Line
 from dfs.protocol.errors import (
     Advice,
-    BadRequest,
     DFSError,
     FileNotFound,
-    Forbidden,
     NotLeader,
     NotReady,
     PermissionDenied,
 )
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL_7, WHOLE_MIRROR_LEVEL
 from dfs.protocol.messages import Action, Right, table
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.keys import Claim
@@ -156,13 +153,10 @@ class Guard:
         if row.changes:
             self.auditor.announce(asked)
         try:
-            _check_level(peer, request)
             answer = await self._serve(caller, row, request, handler)
         except (DFSError, CancelledError) as error:
             if isinstance(error, PermissionDenied) or (row.changes and _is_failure(asked, error)):
                 await self._note_error(peer, caller, asked, error)
-            if isinstance(error, PermissionDenied) and not peer.level:  # older clients would retry an unknown error
-                raise Forbidden(error.message, error.hint) from None
             raise
         finally:
             if row.changes:
@@ -285,11 +279,7 @@ class Guard:
     async def _note_error(self, peer: PeerInfo, caller: Caller, asked: ClientRequest, error: Exception) -> None:
         request = asked.request
         if isinstance(request, LOOKUPS) and isinstance(error, PermissionDenied) and self._is_gateway(caller):
-            if peer.level < LEVEL_7:  # a newer gateway reports it, with the client's address
-                typed = access_key_id(request.key) if isinstance(request, m.GetSigningKey) else request.access_key
-                line = {"access_key": typed, "gateway": peer.user, "request": "Login", "outcome": "PermissionDenied"}
-                self._audit.note_refusal(line, is_stranger=True)
-            return
+            return  # the gateway reports it, with the client's address
 
         sender = asked.sender()
         lines = describe_error(asked.row, request, error)
@@ -333,15 +323,6 @@ def _is_failure(asked: ClientRequest, error: Exception) -> bool:
         return False
     is_final = isinstance(error, DFSError) and error.advice is Advice.FAIL
     return is_final or not (asked.is_proposed or type(asked.request) in BY_NAME)
-
-
-def _check_level(peer: PeerInfo, request: object) -> None:
-    """Refuse a request that the peer is too old to make safely.  An older client takes a mirror of all buckets for that
-    of an empty folder, and would replace its catalog.
-    """
-    if isinstance(request, m.MoveMirror) and request.folder == m.ALL_BUCKETS and peer.level < WHOLE_MIRROR_LEVEL:
-        message = f"the mirror {request.name} covers all buckets, which this version of dfs cannot copy"
-        raise BadRequest(message, "upgrade dfs on the machine that runs the mirror")
 
 
 def _check_rank(user: Principal, rank: Rank) -> None:

@@ -18,8 +18,8 @@ from dfs.protocol.rights.statements import of_public
 
 REQUESTS = frozenset((
     m.GetFile, m.OpenFiles, m.OpenRange, m.ListChunks, m.ListExtents, m.LocatePart, m.ReportCorrupt, m.ListFiles,
-    m.CreateUpload, m.CreateUploads, m.ReserveUploads, m.AbortReserved, m.AllocateChunks, m.ReplaceChunk, m.RenewLease,
-    m.CommitFile, m.CommitFiles, m.AbortUpload, m.ComposeFile, m.GetRecipe, m.DeleteFile, m.DeleteFiles,
+    m.CreateUpload, m.ReserveUploads, m.AbortReserved, m.AllocateChunks, m.ReplaceChunk, m.RenewLease,
+    m.CommitFile, m.AbortUpload, m.ComposeFile, m.GetRecipe, m.DeleteFile, m.DeleteFiles,
     m.BeginMultipart, m.CopyPart, m.CompleteMultipart, m.AbortMultipart, m.ListParts,
     m.CommitShards, m.FinishCodedUploads, m.StoreFiles, m.StoreChunk,
     m.GetPolicy,  # how many copies an upload is to have

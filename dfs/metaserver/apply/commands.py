@@ -20,7 +20,7 @@ from dfs.metaserver.tables.records import Check, KeyRecord, SealedSecrets, Short
 from dfs.protocol import messages
 from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_9
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, MessageText
-from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
+from dfs.protocol.messages import ChunkCommit, NewUpload, Operation
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
 from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.mirror_targets import LeftOut, MirrorName, MirrorTarget, NewMirror, TargetWord
@@ -29,7 +29,18 @@ from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
 from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.users import KeyInfo, User, UserName, UserTerms
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import MAX_REPLICATION, NOTHING, FastHashes, Name, PartKey, Properties, Replaces, Spec
+from dfs.protocol.values import (
+    MAX_REPLICATION,
+    NOTHING,
+    FastHashes,
+    FileId,
+    Name,
+    PartKey,
+    Properties,
+    Replaces,
+    Sha256,
+    Spec,
+)
 
 Command = object
 """An instance of a class in the table."""
@@ -184,6 +195,17 @@ class CreateUploads:
     wall_ms: U64
     nodes: Nodes
     uploads: Annotated[tuple[NewUpload, ...], AtMost(MAX_TOGETHER)]
+
+
+@record
+class FinishedUpload:
+    """One file of a CommitFiles.  The fields are those of CommitFile."""
+
+    file_id: FileId
+    epoch: U64
+    size: U64
+    count: U32
+    digest: Sha256
 
 
 @record

@@ -33,8 +33,6 @@ from dfs.protocol.levels import LEVEL, OLDEST_LEVEL
 from dfs.protocol.messages import GetUnderstood, Understood
 
 UNDERSTOOD = b"understood".ljust(16, b"\0")
-FAST_SHARDS = "/fast-shards"
-"""The pin by which new shards get fast hashes.  A new cluster has it, and the owner of an upgraded one can add it."""
 
 
 def level_of(pins: Container[str]) -> int:
@@ -93,10 +91,6 @@ class FeatureLevel:
         DFSError."""
         if not has_level(self._identities, OLDEST_LEVEL):
             await self.pin(pin_of(OLDEST_LEVEL))
-
-    @property
-    def has_fast_shards(self) -> bool:
-        return self._identities.has(FAST_SHARDS)
 
     async def pin(self, name: str) -> None:
         """Record a named pin in the tables, for good.  Raises DFSError."""

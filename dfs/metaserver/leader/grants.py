@@ -7,11 +7,8 @@ from collections.abc import Callable
 from attrs import evolve
 
 from dfs.metaserver.tables.records import UploadRecord
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL_5
 from dfs.protocol.messages import (
     CreateUpload,
-    CreateUploads,
     GrantedUpload,
     NewUpload,
     Placement,
@@ -27,11 +24,11 @@ from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Label, lab
 VALID_MS = 3_600_000
 
 
-def note_for(peer: PeerInfo, upload: NewUpload | CreateUpload | UploadRecord) -> str:
-    """The part of a file's properties that goes into the labels of its replicas.  It is "" for an older writer, which
-    would not store it, and for a part of a multipart upload.
+def note_for(upload: NewUpload | CreateUpload | UploadRecord) -> str:
+    """The part of a file's properties that goes into the labels of its replicas.  It is "" for a part of a multipart
+    upload.
     """
-    return "" if peer.level < LEVEL_5 or upload.part else label_note(upload.name, upload.properties)
+    return "" if upload.part else label_note(upload.name, upload.properties)
 
 
 class Grants:
@@ -81,9 +78,7 @@ class Grants:
 
         return tuple(signed(each) if each.targets else each for each in placements)
 
-    def uploads(
-        self, peer: PeerInfo, request: CreateUploads | ReserveUploads, granted: UploadsGranted, valid_ms: int = VALID_MS
-    ) -> UploadsGranted:
+    def uploads(self, request: ReserveUploads, granted: UploadsGranted, valid_ms: int = VALID_MS) -> UploadsGranted:
         """A copy of ``granted`` with a signed grant to write each chunk of the batch."""
         expires_ms = self._now_ms() + min(valid_ms, VALID_MS)
         spread = Spread(granted.targets, granted.quorum)
@@ -92,7 +87,7 @@ class Grants:
         def signed(part: NewUpload, upload: GrantedUpload) -> GrantedUpload:
             if not upload.generation:
                 return upload
-            note = note_for(peer, part)
+            note = note_for(part)
             name = part.name if part.part is None else label_name(part.name, part.part)
             evidence = label_evidence(Label(note + name, part.size, request.chunk_size, request.replication))
             grant = self._keys.sign(kind, upload.file_id, index, upload.generation, expires_ms, evidence, spread)

@@ -56,7 +56,6 @@ from dfs.metaserver.tables import conversions, expiry, import_notes, queries, sc
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
-from dfs.protocol.levels import CROWDING_LEVEL
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import is_news
@@ -291,7 +290,7 @@ class Leader:
     def attainable(self, policy: Policy) -> Policy:
         """The policy with a limit for one machine that the disks with free space can meet."""
         roster = self.services.roster
-        if not roster.full or not policy.scheme.is_coded or not self.feature_level.has(CROWDING_LEVEL):
+        if not roster.full or not policy.scheme.is_coded:
             return policy
         return evolve(policy, per_machine=limit_with_space(policy, roster.disks_with_space()))
 
@@ -366,7 +365,7 @@ class Leader:
         if (target := self.services.roster.target(node)) is None:
             raise Unavailable(f"node {node} was removed")
         grant = self.grants.sign(GrantKind.COPY, file_id, index, generation, evidence, Spread((target,), 1))
-        new = bytes(16) + FAST_TAG if is_shard(index) and self.feature_level.has_fast_shards else bytes(32)
+        new = bytes(16) + FAST_TAG if is_shard(index) else bytes(32)
         return PieceOrder(index, target, sha256 or new, grant)
 
     async def policies(self) -> list[FolderPolicy]:

@@ -19,7 +19,6 @@ from dfs.metaserver.apply.commands import BeginMaintenance, Command, EndMaintena
 from dfs.metaserver.cluster.roster import ChunkServerEntry
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.records import DesiredState, Standing
-from dfs.protocol.levels import REBOOT_LEVEL
 from dfs.protocol.values import NodeState
 from dfs.runtime.disk_names import machine_of
 
@@ -98,7 +97,7 @@ def _wait_for_silent(leader: Leader, number: int, entry: ChunkServerEntry) -> in
 
 def _may_await(leader: Leader, entry: ChunkServerEntry) -> bool:
     config = leader.services.config
-    if config.machine_wait <= config.dead_after or not leader.feature_level.has(REBOOT_LEVEL):
+    if config.machine_wait <= config.dead_after:
         return False
     is_wanted = entry.life.wish == DesiredState.STAY and entry.disk_state is not DiskState.FAILED
     return is_wanted and any(other.record.standing != Standing.DEAD for other in _on_other_machines(leader, entry))

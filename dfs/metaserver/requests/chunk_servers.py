@@ -26,7 +26,6 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
-from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.healing import salvage
 from dfs.metaserver.healing.removals import objection
 from dfs.metaserver.leader import reboots
@@ -40,7 +39,6 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NodeRecord, Standing
-from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
@@ -91,10 +89,6 @@ class ChunkServerRequests:
         check_admitted(services, request)
         if request.position is not None:  # before it gets any order
             await leader.note_evidence(Fork(request.position, request.name))
-
-        is_first = services.config.fast_shards and not services.roster.numbers()
-        if is_first and await services.database.read_stale(_is_unused):
-            await leader.feature_level.pin(FAST_SHARDS)
 
         known = await services.database.read_stale(_known, request.incarnation)
         leader.check()
@@ -326,14 +320,6 @@ def _order_salvage(leader: Leader, node: int) -> None:
         where = chunk.file_id, chunk.index, chunk.generation
         job = make_job(number, JobKind.SALVAGE, *where, chunk.length, chunk.sha256)
         leader.jobs.put(node, job, now + salvage.ORDER_TIMEOUT)
-
-
-def _is_unused(store: IKeyValueStore) -> bool:
-    """Whether the cluster is new.  A cluster that is being rebuilt begins with empty tables too, but may have old
-    clients.
-    """
-    state = Transaction.for_reading(store)
-    return state.get(schema.REBUILD) is None and not state.head.files
 
 
 def _known(store: IKeyValueStore, incarnation: bytes) -> _Known | None:

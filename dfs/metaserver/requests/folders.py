@@ -14,9 +14,6 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import expiry, folders
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import FILTER_LEVEL
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.rights.evaluation import Principal
 
@@ -79,21 +76,14 @@ class FolderRequests:
         await self._leading().run(PeriodicJob.USAGE)
         return await self._database.propose(request, m.Done)
 
-    async def expiry(self, peer: PeerInfo, request: m.GetExpiry) -> m.Expiry:
-        """Return a folder's expiry rules.  A rule with a filter is left out for an older peer, which would not see the
-        filter.  A refusal would stop that peer's mirrors.
-        """
+    async def expiry(self, request: m.GetExpiry) -> m.Expiry:
+        """Return a folder's expiry rules."""
         self._leading()
-        found = await self._database.read(expiry.get_expiry, request.folder)
-        return m.Expiry(tuple(rule for rule in found.rules if rule.filter is None or peer.level >= FILTER_LEVEL))
+        return await self._database.read(expiry.get_expiry, request.folder)
 
-    async def set_expiry(self, peer: PeerInfo, request: m.SetExpiry) -> m.Done:
-        """Replace a folder's expiry rules.  An older peer may not replace rules that it cannot see."""
+    async def set_expiry(self, request: m.SetExpiry) -> m.Done:
+        """Replace a folder's expiry rules."""
         leader = self._leading()
-        if peer.level < FILTER_LEVEL:
-            found = await self._database.read(expiry.get_expiry, request.folder)
-            if any(rule.filter for rule in found.rules):
-                raise BadRequest("the folder has rules by tag or size; upgrade this client or gateway to change them")
         command = filled(commands.SetExpiry, request, wall_ms=self._services.wall_ms())
         done = await self._database.propose(command, m.Done)
         leader.wake(PeriodicJob.EXPIRED_FILES)

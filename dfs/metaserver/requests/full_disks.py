@@ -21,8 +21,6 @@ from dfs.metaserver.requests.space_use import SpaceCount, unfinished
 from dfs.metaserver.tables import queries, space
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, ClusterFull, DFSError, FileTooLarge, NoSpace, Unavailable
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import MIRROR_ALARM_LEVEL
 from dfs.protocol.limits import MAX_HINT
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.messages.users import GUEST
@@ -141,11 +139,8 @@ class SpaceRequests:
         self._leading = leading
         self._count = SpaceCount()
 
-    async def space(self, peer: PeerInfo, request: m.GetSpace, user: Principal) -> m.SpaceUse:
-        use = await self._use_for(user)
-        if use.remedy is Remedy.REMOVE_MIRROR and peer.level < MIRROR_ALARM_LEVEL:
-            return evolve(use, remedy=Remedy.DELETE_FILES, place="", frees=0, may_be_locked=False)
-        return use
+    async def space(self, request: m.GetSpace, user: Principal) -> m.SpaceUse:
+        return await self._use_for(user)
 
     async def _use_for(self, user: Principal) -> m.SpaceUse:
         leader = self._leading()
@@ -171,13 +166,13 @@ class SpaceRequests:
             use = evolve(use, remedy=Remedy.ASK_ADMIN)
         return kind(f"{error.message} ({use.holders})", use.advice)
 
-    async def batch_with_advice(self, granted: m.UploadsGranted, user: Principal, level: int) -> m.UploadsGranted:
-        """Add advice to a batch's ClusterFull refusals, with the error code that a peer of this feature level knows."""
+    async def batch_with_advice(self, granted: m.UploadsGranted, user: Principal) -> m.UploadsGranted:
+        """Add advice to a batch's ClusterFull refusals."""
         full = {each.refusal for each in granted.outcomes if each.refusal and each.refusal.code == ClusterFull.code}
         if not full:
             return granted
         error = await self.with_advice(ClusterFull(next(iter(full)).message), user)
-        better = m.Refusal(error.code_for(level), error.message, error.hint)
+        better = m.Refusal(error.code, error.message, error.hint)
         outcomes = (evolve(each, refusal=better) if each.refusal in full else each for each in granted.outcomes)
         return evolve(granted, outcomes=tuple(outcomes))
 

@@ -12,34 +12,12 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.requests import purging
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import folders, history
+from dfs.metaserver.tables import history
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL
 from dfs.protocol.rights.evaluation import Principal
 
 AHEAD_MS = 2000  # by which a client's clock may be ahead of the leader's
-
-
-def _completed(request: m.SetHistory, info: m.FolderInfo) -> m.SetHistory:
-    """Complete the request of a client that knows no default: what is off in the bucket stays so, unless it is set.
-
-    Raises BadRequest if it would shorten an inherited window, because that client has not asked its user.
-    """
-    own = info.settings.history
-    wanted = request.history
-    if own.inherits_window and 0 < wanted.window_ms < info.history.window_ms:
-        raise BadRequest("the bucket inherits a longer retention", hint="upgrade this client to shorten it")
-
-    former = evolve(request.former, is_window_off=own.is_window_off, are_schedules_off=own.are_schedules_off)
-    wanted = evolve(
-        wanted,
-        is_window_off=own.is_window_off and not wanted.window_ms,
-        are_schedules_off=own.are_schedules_off and not wanted.schedules,
-    )
-    return evolve(request, history=wanted, former=former)
 
 
 class HistoryRequests:
@@ -81,10 +59,7 @@ class HistoryRequests:
             changes = [each if user.may(m.Right.READ, each.name) else evolve(each, properties=None) for each in changes]
         return evolve(page, changes=tuple(changes))
 
-    async def set_history(self, peer: PeerInfo, request: m.SetHistory) -> m.Done:
-        if peer.level < DEFAULT_HISTORY_LEVEL:
-            self._leading()
-            request = _completed(request, await self._database.read(folders.get_folder, request.folder))
+    async def set_history(self, request: m.SetHistory) -> m.Done:
         return await self._propose(request)
 
     async def drop(self, request: m.DropHistory | m.DropSnapshot) -> m.Done:

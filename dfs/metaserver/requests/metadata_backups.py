@@ -17,8 +17,6 @@ from dfs.metaserver.tables import metadata_backups, space
 from dfs.metaserver.tables.raft_snapshot import Source
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Busy, PreconditionFailed
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LINEAGE_LEVEL
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.metadata_backups import MAX_LOST
 from dfs.protocol.metadata_backup_file import backup_key
@@ -91,7 +89,7 @@ class BackupRequests:
             waited_until = self._progress.began
         return evolve(found, due_ms=max(0, int(1000 * (waited_until - self._due[1]))))
 
-    async def open(self, peer: PeerInfo, request: m.OpenTables) -> m.TablesOpened:
+    async def open(self, request: m.OpenTables) -> m.TablesOpened:
         self._leading().is_backing_up = True
         services = self._services
         lineage, time_ms, state_hash = await self._database.read(self._open, request.reader, services.seconds())
@@ -99,7 +97,7 @@ class BackupRequests:
         number = services.keys.current
         salt = services.runtime.entropy(16)
         moment = m.TablesMoment(lineage.index, time_ms, services.wall_ms(), number)
-        position = lineage.position() if peer.level >= LINEAGE_LEVEL and lineage.has_runs else None
+        position = lineage.position() if lineage.has_runs else None
         return m.TablesOpened(moment, state_hash, salt, backup_key(services.keys.secrets[number], salt), position)
 
     def _open(self, store: IKeyValueStore, reader: bytes, now: float) -> tuple[Lineage, int, bytes]:

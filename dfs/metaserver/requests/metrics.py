@@ -16,8 +16,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import Busy
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL, OLDEST_LEVEL
+from dfs.protocol.levels import OLDEST_LEVEL
 from dfs.protocol.messages import (
     CopyRoute,
     Done,
@@ -76,7 +75,6 @@ class MetricsRequests:
         self.counters = RequestCounters(services.runtime.reactor.seconds)
         self._gateways: dict[str, tuple[float, ReportGateway]] = {}
         self._beside_disks: set[str] = set()  # the gateways whose machine had chunk servers at their last report
-        self._levels: dict[str, int] = {}  # the feature levels of the gateways
         self._traffic = Traffic()
 
     async def metrics(self, _: GetMetrics) -> MetaMetrics:
@@ -85,7 +83,7 @@ class MetricsRequests:
         reports = tuple(_aged(report, now - heard) for heard, report in latest)
         return MetaMetrics(self.counters.metrics(), reports)
 
-    async def report_gateway(self, peer: PeerInfo, report: ReportGateway) -> Done:
+    async def report_gateway(self, report: ReportGateway) -> Done:
         self._leading()
         known = self.gateways()
         if before := self._gateways.get(report.name):
@@ -101,7 +99,6 @@ class MetricsRequests:
             for each in replaced or silent[: len(known) // MAX_GATEWAYS]:
                 del self._gateways[each.name]
         self._gateways[report.name] = self._services.seconds(), report
-        self._levels[report.name] = peer.level
         if self._has_disks(report.name):
             self._beside_disks.add(report.name)
         else:
@@ -110,13 +107,8 @@ class MetricsRequests:
         return Done()
 
     async def gateway_level(self, _: GetGatewayLevel) -> Understood:
-        """Tell the lowest feature level among the metadata members and the gateways that report.
-
-        The members count because a new leader has not heard of every gateway yet, and most run beside a member.
-        """
-        members = LEVEL if self._leading().feature_level.has(LEVEL) else OLDEST_LEVEL
-        gateways = [self._levels[each.name] for each in self.gateways() if not each.is_silent]
-        return Understood(min([members, *gateways]))
+        """Tell a gateway of 0.7.0 a feature level that all gateways have.  Later ones do not ask."""
+        return Understood(OLDEST_LEVEL)
 
     def _has_disks(self, gateway: str) -> bool:
         """Whether a gateway's machine has a chunk server.  A gateway's name has no brackets around an IPv6 address."""
@@ -140,7 +132,6 @@ class MetricsRequests:
             self._gateways = {}
         self._gateways = {name: each for name, each in self._gateways.items() if not self._is_gone(name, now - each[0])}
         self._beside_disks &= self._gateways.keys()
-        self._levels = {name: self._levels[name] for name in self._gateways}
         found = tuple(
             GatewayInfo(name, report.url, now - heard >= GATEWAY_SILENCE, report.local_url, report.platform)
             for name, (heard, report) in sorted(self._gateways.items())

@@ -19,7 +19,6 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import STORED_TARGET_LEVEL
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
@@ -116,7 +115,6 @@ class MirrorTargetRequests:
         machines = leader.mirror_machines
         test = machines.test(request.number, self._services.seconds())
         if test is None:
-            await leader.feature_level.require(STORED_TARGET_LEVEL)
             labels = await self._database.read(queries.labels)
             served = sorted({label.machine for label in labels.values() if label.machine})
             if not served:

@@ -17,9 +17,6 @@ from dfs.metaserver.tables.mirrors import list_buckets, list_mirrors, whole_mirr
 from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import MIRROR_ALARM_LEVEL, STORED_TARGET_LEVEL
-from dfs.protocol.messages.mirrors import split_target
 from dfs.protocol.rights.evaluation import Principal
 
 
@@ -36,12 +33,12 @@ class MirrorRequests:
         self._leading = leading
         self._sealer = UserSealer(services)
 
-    async def mirrors(self, peer: PeerInfo, request: m.ListMirrors, user: Principal) -> m.MirrorList:
+    async def mirrors(self, request: m.ListMirrors, user: Principal) -> m.MirrorList:
         time_ms = self._leading().now_ms()
         found = await self._database.read(list_mirrors, self._services.wall_ms(), time_ms)
         shown = (each for each in found if user.may(m.Right.LIST, m.mirrored_prefix(each.mirror.folder)))
         shown = (each if user.admin else _without_key(each) for each in shown)
-        return m.MirrorList(tuple(shown if peer.level >= MIRROR_ALARM_LEVEL else map(_without_flags, shown)))
+        return m.MirrorList(tuple(shown))
 
     async def buckets(self, request: m.ListMirrorBuckets) -> m.MirrorBucketPage:
         self._leading()
@@ -80,15 +77,10 @@ class MirrorRequests:
     async def change(self, request: m.RemoveMirror | m.ConfirmDeletes) -> m.Mirror:
         return await self._propose(request)
 
-    async def move(self, peer: PeerInfo, request: m.MoveMirror, user: Principal) -> m.Mirror:
+    async def move(self, request: m.MoveMirror, user: Principal) -> m.Mirror:
         mirror = await self._database.read(schema.MIRRORS.get, request.name)
         if mirror is not None:
             check_runner(mirror, user)
-        if peer.level < STORED_TARGET_LEVEL:  # it would copy the files as they are
-            record = await self._database.read(schema.MIRROR_TARGETS.get, request.name)
-            if record is not None and record.details.is_encrypted:
-                message = f"the mirror {request.name} is encrypted, and this version of dfs cannot run it"
-                raise PermissionDenied(message, "upgrade dfs on this machine")
         leader = self._leading()
         if request.step in (m.MirrorStep.BEGIN, m.MirrorStep.RENEW) and leader.is_forked:
             message = f"the mirror {request.name} waits, because the cluster's history has forked"
@@ -129,12 +121,6 @@ def check_runner(mirror: m.Mirror, user: Principal) -> None:
     if not user.admin and user.name != mirror.user:
         who = f"{mirror.user} and admins" if mirror.user else "admins"
         raise PermissionDenied(f"permission denied: only {who} may run the mirror {mirror.name}", "log in as one")
-
-
-def _without_flags(found: m.MirrorLag) -> m.MirrorLag:
-    """A mirror as it is shown to an older client, which would take the flags for a part of the target's name."""
-    report = evolve(found.mirror.report, target=split_target(found.mirror.report.target)[0])
-    return evolve(found, mirror=evolve(found.mirror, report=report))
 
 
 def _without_key(found: m.MirrorLag) -> m.MirrorLag:

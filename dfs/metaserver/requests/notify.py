@@ -18,9 +18,8 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema, subscriptions
 from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, PermissionDenied
+from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import EVENTS_LEVEL, HEARTBEAT_LEVEL, MESSAGE_LEVEL
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
 SENDER_SILENCE = 15.0
@@ -35,23 +34,15 @@ class _Sender:
     """A gateway that sends notifications or could do so, with its last poll."""
 
     poll: m.PollNotifications
-    level: int
     polled_at: float
 
     @property
-    def rank(self) -> tuple[int, bool]:
-        """
-        The priority of this gateway as the sender.  One that has been sending knows what was told, so it keeps its role
-        under a new leader.
-        """
-        return max(HEARTBEAT_LEVEL - 1, min(self.level, EVENTS_LEVEL)), bool(self.poll.deliveries)
+    def has_sent(self) -> bool:
+        """Whether this gateway has been sending.  It knows what was told, so it keeps its role under a new leader."""
+        return bool(self.poll.deliveries)
 
     def delivery(self, target: m.NotifyTarget) -> m.Delivery:
         """The outcome of this gateway's last attempt to notify a target."""
-        if target.is_heartbeat and self.level < HEARTBEAT_LEVEL:
-            return m.Delivery(target, f"the gateway {self.poll.gateway} is too old to send heartbeats")
-        if target.name and self.level < EVENTS_LEVEL:
-            return m.Delivery(target, f"the gateway {self.poll.gateway} is too old to send events")
         return next((each for each in self.poll.deliveries if each.target == target), m.Delivery(target))
 
 
@@ -78,7 +69,7 @@ class NotifyRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services = services
         self._leading = leading
-        self._sender = _Sender(m.PollNotifications("", 0, ()), EVENTS_LEVEL, float("-inf"))
+        self._sender = _Sender(m.PollNotifications("", 0, ()), float("-inf"))
         self._test = self._tested = 0
         self._message = ""  # of the last test
         self._test_began = float("-inf")
@@ -97,14 +88,12 @@ class NotifyRequests:
             )
         return await self._services.database.propose(request, m.Done)
 
-    async def get(self, peer: PeerInfo, request: m.GetNotifications) -> m.Notifications:
+    async def get(self, request: m.GetNotifications) -> m.Notifications:
         leader = self._leading()
-        if request.message and self._sender_name() and self._sender.level < MESSAGE_LEVEL:
-            raise BadRequest(f"the gateway {self._sender_name()} is too old to send a message", "upgrade it")
         if request.test:
             self._begin_test(request.message)
         progress = await self._progress.read_stale()
-        found = await self._notifications(peer)
+        found = await self._notifications()
         deliveries = tuple(_with_skipped(each, progress, leader.now_ms()) for each in found.deliveries)
         return evolve(found, deliveries=deliveries)
 
@@ -142,35 +131,32 @@ class NotifyRequests:
         found = await self._progress.read_stale()
         return m.Backlog(tuple(each.folder for each in found if each.target == request.target and each.waiting))
 
-    async def poll(self, peer: PeerInfo, request: m.PollNotifications) -> m.Notifications:
+    async def poll(self, request: m.PollNotifications) -> m.Notifications:
         self._leading()
-        return await self._polled(peer, request)
+        return await self._polled(request)
 
-    async def poll_without_leader(self, peer: PeerInfo, request: m.PollWithoutLeader) -> m.Notifications:
-        return await self._polled(peer, request.poll)
+    async def poll_without_leader(self, request: m.PollWithoutLeader) -> m.Notifications:
+        return await self._polled(request.poll)
 
-    async def _polled(self, peer: PeerInfo, poll: m.PollNotifications) -> m.Notifications:
+    async def _polled(self, poll: m.PollNotifications) -> m.Notifications:
         """Answer a gateway's poll, and elect the sender.  The first gateway that polls is the sender until it falls
-        silent, or one of higher rank polls.
+        silent, or until one polls that has been sending while the first has not.
         """
-        candidate = _Sender(poll, peer.level, self._services.seconds())
-        if self._sender_name() in (None, poll.gateway) or candidate.rank > self._sender.rank:
+        candidate = _Sender(poll, self._services.seconds())
+        takes_over = candidate.has_sent and not self._sender.has_sent
+        if self._sender_name() in (None, poll.gateway) or takes_over:
             self._sender = candidate
             if poll.tested == self._test:
                 self._tested = self._test
-        return await self._notifications(peer)
+        return await self._notifications()
 
     def _sender_name(self) -> str | None:
         is_recent = self._services.seconds() - self._sender.polled_at < SENDER_SILENCE
         return self._sender.poll.gateway if is_recent else None
 
-    async def _notifications(self, peer: PeerInfo) -> m.Notifications:
-        """List the targets with their deliveries, and name the sender.  An older peer gets only the kinds of target
-        that it knows, because it would take others for webhooks and post problems to them.
-        """
+    async def _notifications(self) -> m.Notifications:
+        """List the targets with their deliveries, and name the sender."""
         stored = await self._targets.read_stale() or NotifyRecord()
-        targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
-        targets = [each for each in targets if peer.level >= EVENTS_LEVEL or not each.name]
-        deliveries = tuple(self._sender.delivery(each) for each in targets)
+        deliveries = tuple(self._sender.delivery(each) for each in stored.targets)
         owed = self._sender.poll.owed
         return m.Notifications(deliveries, self._sender_name(), self._test, self._tested, owed, self._message)

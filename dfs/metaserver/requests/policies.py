@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
-from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.placement.replication import LEAVING
@@ -13,10 +12,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions
 from dfs.metaserver.tables.records import Stage
 from dfs.protocol import messages as m
-from dfs.protocol.digests import is_fast
-from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LARGE_CHUNKS_LEVEL, RESERVED_PARTS_LEVEL, SHARDS_LEVEL
+from dfs.protocol.errors import BadRequest, NotReady
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, capacity_for, does_not_fit, policy_for
 from dfs.protocol.values import BLOCK, NodeState
 
@@ -37,23 +33,21 @@ class PolicyRequests:
         self._database = services.database
         self._leading = leading
 
-    async def get(self, peer: PeerInfo, request: m.GetPolicy) -> m.FolderPolicy:
+    async def get(self, request: m.GetPolicy) -> m.FolderPolicy:
         """Return a folder's redundancy policy.  Every writer asks this, so a cluster without policies answers without a
         read.
         """
         leader = self._leading()
         state = leader.conversions
-        reserves_parts = peer.level >= RESERVED_PARTS_LEVEL and leader.feature_level.has(RESERVED_PARTS_LEVEL)
         if state.has_policies is False:
-            return m.FolderPolicy("", None, reserves_parts=reserves_parts)
+            return m.FolderPolicy("", None, reserves_parts=True)
         found: m.FolderPolicy = await self._database.read_stale(conversions.policy_of, request.folder)
-        large = _large_chunk(leader, found.policy.scheme) if found.policy and peer.level >= LARGE_CHUNKS_LEVEL else 0
-        fast_shards = leader.feature_level.has_fast_shards
+        large = _large_chunk(leader, found.policy.scheme) if found.policy else 0
         is_behind = len(state.waiting) > MAX_BACKLOG
-        return m.FolderPolicy(found.folder, found.policy, is_behind, large, fast_shards, reserves_parts)
+        return m.FolderPolicy(found.folder, found.policy, is_behind, large, fast_shards=True, reserves_parts=True)
 
     async def use_fast_shards(self, request: m.UseFastShards) -> m.Done:
-        await self._leading().feature_level.pin(FAST_SHARDS)
+        """Answer `dfs redundancy --fast-shards` of 0.7.0.  New shards are always fast, so nothing changes."""
         return m.Done()
 
     async def set(self, request: m.SetPolicy) -> m.Done:
@@ -115,8 +109,7 @@ class PolicyRequests:
         obstacle = review.obstacle[:500] if review.left else ""
         waiting, exposed = state.waiting_bytes(head.marked_bytes if head else 0)
         progress = waiting, is_walking or state.is_counting, obstacle
-        offers = not leader.feature_level.has_fast_shards
-        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, "", _healing(leader), offers)
+        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, "", _healing(leader))
 
     async def schemes(self, request: m.GetSchemes) -> m.Schemes:
         self._leading()
@@ -171,28 +164,3 @@ def machines(leader: Leader) -> tuple[int, ...]:
     serving = (number for number in roster.numbers() if leader.state(number) not in (NodeState.DEAD, *LEAVING))
     disks = Counter(entry.record.machine for entry in map(roster.entry, serving) if entry is not None)
     return tuple(sorted(disks.values(), reverse=True))
-
-
-def for_older_client(answer: object, level: int) -> object:
-    """Keep coded chunks out of the answer to a client that would take them for lost or corrupt.  Raises VersionMismatch
-    if the answer cannot do without them.
-    """
-
-    def is_beyond(chunk: m.ChunkInfo | m.SurveyedChunk | None) -> bool:
-        if chunk is None or chunk.stripe is None:
-            return False
-        return level < SHARDS_LEVEL or any(is_fast(shard.sha256) for shard in chunk.stripe.shards)
-
-    chunks: Iterable[m.ChunkInfo | m.SurveyedChunk] = ()
-    match answer:
-        case m.FilesOpened(files=files):  # it asks for the chunk of each such file by itself, and is refused then
-            return m.FilesOpened(tuple(m.OpenedFile(f.info, None) if is_beyond(f.chunk) else f for f in files))
-        case m.ChunkPage(chunks=chunks) | m.ChunkPageAt(answer=m.ChunkPage(chunks=chunks)):
-            pass
-        case m.RangeOpened(extents=extents):
-            chunks = (chunk for extent in extents for chunk in extent.chunks)
-        case m.SurveyPage(files=surveyed):
-            chunks = (chunk for file in surveyed for chunk in file.chunks)
-    if any(map(is_beyond, chunks)):
-        raise VersionMismatch("this client is too old to read the shards of the file", hint="upgrade dfs")
-    return answer

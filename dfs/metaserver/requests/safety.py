@@ -16,8 +16,6 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, queries
 from dfs.metaserver.tables.census import FailureDomains
 from dfs.protocol import messages as m
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import SITE_LEVEL
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.raft.survivor import EPOCH
@@ -36,7 +34,7 @@ class SafetyRequests:
         self._database = services.database
         self._leading = leading
 
-    async def safety(self, peer: PeerInfo, request: m.GetSafety) -> m.Safety:
+    async def safety(self, request: m.GetSafety) -> m.Safety:
         leader = self._leading()
         asked = self._services.seconds()
         policy = (await self._database.read_stale(conversions.policy_of, "")).policy
@@ -47,8 +45,6 @@ class SafetyRequests:
         scheme = policy.scheme if policy else None
         copies = request.replication or (scheme.written_copies if scheme else DEFAULT_COPIES)
         counted = leader.census.result(_places(leader, labels))
-        if counted is not None and peer.level < SITE_LEVEL:
-            counted = evolve(counted, groups=tuple(evolve(group, sites=None) for group in counted.groups))
         return m.Safety(scheme, leader.write_quorum(copies), counted, self._services.config.lowers_quorum)
 
     async def report_disks(self, report: m.ReportDisks) -> m.Done:
@@ -122,7 +118,6 @@ def _places(leader: Leader, labels: Mapping[str, m.DiskLabel]) -> dict[int, Fail
             is_sure = has_spoken and leader.state(number) is not NodeState.MAINTENANCE
             places[number] = FailureDomains((machine, drive), machine, is_sure, site_of(entry.record.rack))
 
-    # A long count is kept in the tables, so all members have to know its fields.
-    if len({place.site for place in places.values()}) > 1 and leader.feature_level.has(SITE_LEVEL):
+    if len({place.site for place in places.values()}) > 1:
         return places
     return {number: evolve(place, site=None) for number, place in places.items()}

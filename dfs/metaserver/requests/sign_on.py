@@ -40,6 +40,7 @@ class SignOnRequests:
         return m.Registrations(tuple(m.Registration(each, self._keys.unseal_chosen(key)) for each, key in found))
 
     async def set_provider(self, request: m.SetProvider) -> m.Done:
+        self._leading()
         provider = request.registration.provider
         secret = request.registration.secret
         kept = 0
@@ -64,6 +65,7 @@ class SignOnRequests:
         return evolve(provider, rules=rules)
 
     async def remove_provider(self, request: m.RemoveProvider) -> m.Done:
+        self._leading()
         return await self._services.database.propose(request, m.Done)
 
     async def temporary_key(self, request: m.GetTemporaryKey, user: Principal) -> m.IssuedKey:

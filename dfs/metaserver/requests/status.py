@@ -26,7 +26,6 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import Head, NodeRecord
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import SITE_LEVEL
 from dfs.protocol.limits import MAX_CHECKPOINTS, MAX_CHUNK_SERVERS
 from dfs.protocol.messages import (
     MAX_OUTAGES,
@@ -250,7 +249,7 @@ class StatusRequests:
         labels = tuple(queries.labels(store).values())
         return View(machine.head, machine.state_hash(), tuple(nodes), members(store), length, labels)
 
-    async def status(self, peer: PeerInfo, _: GetStatus, user: Principal) -> Status:
+    async def status(self, _: GetStatus, user: Principal) -> Status:
         """Return the cluster's status as this member sees it.  A gateway gets all alarms, because it sends the
         notifications.
         """
@@ -283,7 +282,7 @@ class StatusRequests:
             labels=view.labels if view is not None else (),
             version=__version__,
             outages=tuple(outage for _, outage in self._outages.values()),
-            site=config.site if peer.level >= SITE_LEVEL else "",
+            site=config.site,
         )
 
     def _members(self, raft: RaftStatus) -> tuple[MetaMember, ...]:

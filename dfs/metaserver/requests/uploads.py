@@ -35,13 +35,11 @@ from dfs.protocol.limits import MAX_PLACEMENTS
 from dfs.protocol.messages import (
     Done,
     FileInfo,
-    FilesCommitted,
     FilesDeleted,
     Lease,
     Placement,
     Placements,
     UploadGranted,
-    UploadsGranted,
 )
 from dfs.protocol.redundancy import FIRST_SHARD, Policy, Scheme
 from dfs.protocol.rights.evaluation import Principal
@@ -94,7 +92,7 @@ class UploadRequests:
             striped = None
         command = evolve(command, placements=placements, striped=striped)
         granted = await self._placed(leader, reservation, command, UploadGranted, request)
-        return _granted(leader, peer, request, granted)
+        return _granted(leader, request, granted)
 
     async def resume(self, peer: PeerInfo, request: m.ResumeUpload) -> UploadGranted:
         leader = self._leading()
@@ -108,7 +106,7 @@ class UploadRequests:
             placements, _ = reservation.chunks(0, count, upload)
         command = commands.ResumeUpload(request.operation, request.file_id, placements)
         granted = await self._placed(leader, reservation, command, UploadGranted, upload)
-        return _granted(leader, peer, upload or await self._existing(request.file_id), granted)
+        return _granted(leader, upload or await self._existing(request.file_id), granted)
 
     async def allocate(self, peer: PeerInfo, request: m.AllocateChunks) -> Placements:
         leader = self._leading()
@@ -124,7 +122,7 @@ class UploadRequests:
         placed = await self._placed(leader, reservation, command, Placements, upload)
         leader.check()
         leader.leases.granted(request.file_id, request.epoch, leader.now_ms())
-        return Placements(_signed(leader, peer, request.file_id, upload, placed))
+        return Placements(_signed(leader, request.file_id, upload, placed))
 
     async def replace(self, peer: PeerInfo, request: m.ReplaceChunk) -> Placements:
         leader = self._leading()
@@ -141,7 +139,7 @@ class UploadRequests:
         command = filled(commands.ReplaceChunk, request, nodes=nodes)
         placed = await self._placed(leader, reservation, command, Placements, upload)
         leader.check()
-        return Placements(_signed(leader, peer, request.file_id, upload, placed))
+        return Placements(_signed(leader, request.file_id, upload, placed))
 
     async def commit_shards(self, request: m.CommitShards) -> m.CommitOutcomes:
         self._leading()
@@ -197,43 +195,6 @@ class UploadRequests:
         return await self._database.propose(command, FileInfo)
 
     # ---- many small files at once
-
-    async def create_batch(self, peer: PeerInfo, request: m.CreateUploads) -> UploadsGranted:
-        leader = self._leading()
-        await full_disks.check_members(leader)
-        check_replication(request.replication)
-        if not request.uploads:
-            raise BadRequest("a batch of no uploads")
-        if any(upload.part for upload in request.uploads):
-            raise BadRequest("a part cannot begin in this kind of batch")
-        reservation = leader.allocation.reserve(peer)
-        length = sum(upload.size for upload in request.uploads)
-        quorum = leader.write_quorum(request.replication)
-        nodes = reservation.chunk(0, request.replication, length) if length else ()
-        command = filled(commands.CreateUploads, request, quorum=quorum, wall_ms=self._services.wall_ms(), nodes=nodes)
-
-        taken: tuple[Placement, ...] = ()
-        try:
-            granted = await self._database.propose(command, UploadsGranted)
-            if generations := [outcome.granted.generation for outcome in granted.outcomes if outcome.granted]:
-                taken = (Placement(0, max(generations), granted.targets, granted.quorum, None, None),)
-        finally:
-            reservation.answered(taken)
-        leader.check()
-        granted = await full_disks.explained(leader, request.replication, length, granted) if length else granted
-        for outcome in granted.outcomes:
-            if outcome.granted is not None:
-                leader.leases.granted(outcome.granted.file_id, 1, leader.now_ms())
-        return leader.grants.uploads(peer, request, evolve(granted, lease_ms=leader.leases.lease_ms))
-
-    async def commit_batch(self, request: m.CommitFiles) -> FilesCommitted:
-        leader = self._leading()
-        command = commands.CommitFiles(request.operation, self._services.wall_ms(), request.files)
-        committed = await self._database.propose(command, FilesCommitted)
-        for file, outcome in zip(request.files, committed.outcomes, strict=True):
-            if outcome.refusal is None:
-                leader.leases.ended(file.file_id)
-        return committed
 
     async def delete_batch(self, request: m.DeleteFiles, user: Principal) -> FilesDeleted:
         leader = self._leading()
@@ -305,17 +266,15 @@ class UploadRequests:
         return upload
 
 
-def _granted(
-    leader: Leader, peer: PeerInfo, upload: m.CreateUpload | UploadRecord, granted: UploadGranted
-) -> UploadGranted:
+def _granted(leader: Leader, upload: m.CreateUpload | UploadRecord, granted: UploadGranted) -> UploadGranted:
     leader.check()
     leader.leases.granted(granted.file_id, granted.epoch, leader.now_ms())
-    placements = _signed(leader, peer, granted.file_id, upload, granted)
+    placements = _signed(leader, granted.file_id, upload, granted)
     return evolve(granted, lease_ms=leader.leases.lease_ms, placements=placements)
 
 
 def _signed(
-    leader: Leader, peer: PeerInfo, file_id: int, upload: m.CreateUpload | UploadRecord, placed: Placed
+    leader: Leader, file_id: int, upload: m.CreateUpload | UploadRecord, placed: Placed
 ) -> tuple[Placement, ...]:
     """Add grants to an upload's placements, valid for replicas that carry the file's label."""
     label = Label(label_name(upload.name, upload.part), upload.size, upload.chunk_size, upload.replication)
@@ -323,7 +282,7 @@ def _signed(
     if isinstance(upload, UploadRecord) and (quorum := _quorum(leader, upload)) > upload.quorum:
         placements = tuple(evolve(each, quorum=max(each.quorum, min(quorum, len(each.targets)))) for each in placements)
     placements = tuple(evolve(each, takes_fast_hashes=True) if each.scheme else each for each in placements)
-    return leader.grants.placements(file_id, label, note_for(peer, upload), placements)
+    return leader.grants.placements(file_id, label, note_for(upload), placements)
 
 
 def _quorum(leader: Leader, upload: UploadRecord) -> int:

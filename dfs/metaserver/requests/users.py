@@ -19,14 +19,12 @@ from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.apply import commands
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import folders, import_notes
+from dfs.metaserver.tables import import_notes
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL_6, STATEMENTS_LEVEL
+from dfs.protocol.errors import BadRequest, PermissionDenied
 from dfs.protocol.messages.permits import POLICY_PAGE
 from dfs.protocol.messages.users import FORMER_MAX_KEYS, GROUP_PAGE, MAX_ACCOUNTS
 from dfs.protocol.rights.evaluation import Principal
@@ -70,7 +68,7 @@ class UserRequests:
             shown = evolve(shown, allowed=(m.Permit("", 0),))  # or an older gateway would not check the actions
         return m.Access(shown, accounts.protected, accounts.at_rest, () if user.admin else user.describe())
 
-    async def list_users(self, peer: PeerInfo, request: m.ListUsers) -> m.AccountPage:
+    async def list_users(self, request: m.ListUsers) -> m.AccountPage:
         """List a page of users.  A page with many keys ends early, so that it fits a message."""
         accounts = await self._accounts()
         count = 0
@@ -79,8 +77,6 @@ class UserRequests:
         page: list[m.Account] = []
         names = sorted(name for name in by_name if name > request.after and not by_name[name].provider)
         for each in [by_name[name] for name in names[:MAX_ACCOUNTS]]:
-            if len(each.keys) > FORMER_MAX_KEYS and peer.level < LEVEL_6:
-                raise VersionMismatch(f"{each.user.name} has more keys than this client can show", hint="upgrade it")
             groups = tuple(group.name for group in accounts.groups_of(each.user.name))
             count += len(each.keys) + len(groups) // 4
             if count > MAX_ACCOUNTS * FORMER_MAX_KEYS:
@@ -113,7 +109,7 @@ class UserRequests:
         if request.chosen is not None:
             check_chosen(request.chosen)
         _check_statements(request)
-        settings = self._with_statements(request.settings, request.replaces)
+        settings = request.settings
         key = self._keys.new(request.lifetime_ms, request.chosen, settings)
         command = commands.filled(commands.AddKey, request, key=key, own_policy=settings.own_policy)
         key = await self._database.propose(command, KeyRecord)
@@ -137,14 +133,6 @@ class UserRequests:
             command = evolve(command, key=key, own_policy=saved.own_policy)
         return await self._database.propose(command, m.Done)
 
-    def _with_statements(self, settings: m.KeySettings, former: m.KeyInfo | None) -> m.KeySettings:
-        """Put the stored statements back into a key's policy.  A client of 0.4.0 sends the policy back without them
-        when it changes anything else.
-        """
-        stored = self._services.machine.accounts.policies.get(former.terms.policy) if former else None
-        is_cut = stored is not None and stored.text and settings.own_policy == evolve(stored, statements=())
-        return evolve(settings, own_policy=stored) if is_cut else settings
-
     async def change_group(self, request: m.ChangeGroup | m.RemoveGroup) -> m.Done:
         self._leading()
         return await self._database.propose(request, m.Done)
@@ -155,21 +143,12 @@ class UserRequests:
         """Change a user, a key or a policy, by proposing the request itself as the command."""
         self._leading()
         _check_statements(request)
-        if isinstance(request, m.ChangeKey):
-            request = evolve(request, settings=self._with_statements(request.settings, request.former))
         return await self._database.propose(request, m.Done)
 
-    async def set_public(self, peer: PeerInfo, request: m.SetPublic) -> m.Done:
-        """Set a bucket's public access.  An older client sees neither statements nor a public access block, so its
-        ``former`` is compared only with what it can see.
-        """
+    async def set_public(self, request: m.SetPublic) -> m.Done:
+        """Set a bucket's public access."""
         self._leading()
         _check_statements(request)
-        if request.former is not None and peer.level < STATEMENTS_LEVEL:
-            present = (await self._database.read(folders.get_folder, request.folder)).settings.public
-            seen = m.Public(m.PublicPolicy(present.policy.rules), present.acl)
-            if request.former == seen.rules(request.folder):
-                request = evolve(request, former=present.rules(request.folder))
         return await self._database.propose(request, m.Done)
 
     async def list_public(self, request: m.ListPublic, user: Principal) -> m.PublicPage:

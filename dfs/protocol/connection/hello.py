@@ -17,9 +17,7 @@ names no secret, and is done after WELCOME.  Either side that is not content sen
 
 All later frames are sealed, unless both sides name the same loopback connection: then no relay is between them.
 
-A server below OLDEST_LEVEL is refused, whichever side dials.  A client of any release is let in.  So is a command that
-holds the cluster key, such as `dfs key`.  That of 0.1.0 knows no Noise: it sends a MAC of the two bodies in PROOF, and
-gets one back.  This side never dials in that way.
+A peer below OLDEST_LEVEL is refused, whichever side dials, and whether it is a server or a client.
 
 Hello body (also of WELCOME), big endian::
 
@@ -62,7 +60,7 @@ from dfs.protocol.levels import OLDEST_LEVEL, RELEASE_OF_LEVEL
 from dfs.protocol.messages.failures import decode_error
 from dfs.protocol.messages.keys import Claim, ClaimKind
 from dfs.protocol.messages.users import SessionToken
-from dfs.protocol.security.keys import KeyRing, Proofs, proofs, same_mac
+from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.security.noise import DH_LENGTH, TAG_LENGTH, CipherState, HandshakeState, NotAuthentic
 from dfs.protocol.values import NodeName, Purpose, Role
 
@@ -150,7 +148,6 @@ class State(enum.Enum):
     HELLO = "hello"
     WELCOME = "welcome"
     PROOF = "proof"
-    MAC = "mac"  # the proof of 0.1.0, which knows no Noise
     DONE = "done"
 
 
@@ -269,7 +266,6 @@ class Handshake:
         )
         self._theirs = self._mine
         self._version = 0
-        self._proofs = Proofs(b"", b"")
         self.state = State.WELCOME if dialer else State.HELLO
         self.established: Established | None = None
 
@@ -281,7 +277,7 @@ class Handshake:
     def cluster_key(self) -> int | None:
         """The number of the cluster key that authenticates the dialer, or None if it uses none."""
         if self.claim is None:
-            return 0 if self._proofs.dialer else None
+            return None
         return None if self.claim.kind in _CLIENTS_PROVE[Role.META] else self.claim.cluster_key
 
     def start(self) -> bytes:
@@ -330,10 +326,10 @@ class Handshake:
             welcome += noise.write_message(hashlib.sha256(welcome).digest())
             self._ciphers = noise.split()
             self.state = State.PROOF
-        elif self._theirs.keyed:
-            self._proofs = proofs(self._first_key(), self._theirs.nonce + self._mine.nonce, body, welcome)
-            self.state = State.MAC
         else:
+            self._check_level()
+            if self._theirs.keyed:
+                raise Forbidden(f"{self._theirs.name} did not prove that it holds the cluster key")
             self._finish(trusted=False)
         return encode_frame(FrameType.WELCOME, 0, 0, welcome)
 
@@ -367,13 +363,6 @@ class Handshake:
         self._finish(trusted=self._theirs.keyed)
         return b""
 
-    def _mac_came(self, body: bytes) -> bytes:
-        if not same_mac(body, self._proofs.dialer):
-            raise NotAuthentic
-        self._check_level()
-        self._finish(trusted=True)
-        return encode_frame(FrameType.PROOF, 0, 0, self._proofs.listener)
-
     def _read(self, body: bytes) -> None:
         if body[:4] != MAGIC:
             raise BadRequest("the peer is not a dfs server, or runs an incompatible version")
@@ -396,20 +385,22 @@ class Handshake:
         check_founding(self._my_founding, self._their_founding, self._theirs.name)
 
     def _check_level(self) -> None:
-        """Refuse a server whose feature level is below OLDEST_LEVEL.  Commands with the cluster key dial in the role
-        META, but not for Raft.
-        """
-        theirs = self._theirs
+        """Refuse a peer whose feature level is below OLDEST_LEVEL.  Raises VersionMismatch."""
         level = self._terms.level
+        if level >= OLDEST_LEVEL:
+            return
+        release = RELEASE_OF_LEVEL.get(level, f"of level {level}")
+        need = f"runs dfs {release} and needs an upgrade to {RELEASE_OF_LEVEL[OLDEST_LEVEL]} or later"
+
+        # Commands with the cluster key dial in the role META, but not for Raft.
+        theirs = self._theirs
         is_server = self._dialer or theirs.role is Role.CHUNK or theirs.purpose in _OF_RAFT
-        if is_server and level < OLDEST_LEVEL:
-            self.is_too_old = True
-            release = RELEASE_OF_LEVEL.get(level, f"of level {level}")
-            oldest = RELEASE_OF_LEVEL[OLDEST_LEVEL]
-            raise VersionMismatch(
-                f"{theirs.name} runs dfs {release} and needs an upgrade to {oldest} or later",
-                hint="upgrade the servers before clients and gateways; see `dfs manual upgrades`",
-            )
+        if not is_server:
+            raise VersionMismatch(f"this client {need}", hint="upgrade dfs on this machine")
+
+        self.is_too_old = self._dialer or self.claim is not None
+        hint = "upgrade dfs on that server's machine; see `dfs manual upgrades`"
+        raise VersionMismatch(f"{theirs.name} {need}", hint)
 
     def _check_purpose(self) -> None:
         if self._theirs.purpose in _OF_RAFT and self._theirs.role is not Role.META:
@@ -419,13 +410,6 @@ class Handshake:
         if self._keys is None:
             raise Forbidden(f"{self._mine.name} holds no cluster key, so it cannot authenticate this server")
         return self._keys
-
-    def _first_key(self) -> bytes:
-        """Cluster key 0, the only key that 0.1.0 can hold."""
-        key = self._ring().secrets.get(0)
-        if key is None:
-            raise Forbidden(f"{self._theirs.name} holds a retired key", "upgrade it, and give it the current key file")
-        return key
 
     def _wrong_secret(self) -> DFSError:
         if self.claim is None or self.claim.kind is ClaimKind.NODE:
@@ -456,5 +440,4 @@ _STEPS: dict[State, tuple[FrameType, Callable[[Handshake, bytes], bytes]]] = {
     State.HELLO: (FrameType.HELLO, Handshake._hello_came),
     State.WELCOME: (FrameType.WELCOME, Handshake._welcome_came),
     State.PROOF: (FrameType.PROOF, Handshake._proof_came),
-    State.MAC: (FrameType.PROOF, Handshake._mac_came),
 }

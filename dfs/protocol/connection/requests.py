@@ -49,9 +49,9 @@ def decode_request(code: int, body: bytes) -> tuple[float, Any]:
     return _DEADLINE.unpack_from(body)[0] / 1000, message
 
 
-def encode_failure(request_id: int, error: DFSError, level: int = 0) -> bytes:
+def encode_failure(request_id: int, error: DFSError) -> bytes:
     """The FAILURE frame for a peer of this feature level."""
-    return encode_frame(FrameType.FAILURE, error.code_for(level), request_id, encode_error(error))
+    return encode_frame(FrameType.FAILURE, error.code, request_id, encode_error(error))
 
 
 def to_error(failure: Failure) -> DFSError:
@@ -232,7 +232,7 @@ class Served:
             error = to_error(failure)
             if self._over(request_id, serving):
                 failed(error)
-                self._port.write(encode_failure(request_id, error, self.level))
+                self._port.write(encode_failure(request_id, error))
 
         serving.deferred = deferred.addCallbacks(succeed, fail).addErrback(_not_sent)
         if request_id not in self._serving:

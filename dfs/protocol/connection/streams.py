@@ -39,7 +39,7 @@ from dfs.protocol.messages.failures import decode_error, encode_error
 
 def encode_abort(request_id: int, error: DFSError) -> bytes:
     """Encode the ABORT frame that ends a stream with this error."""
-    return encode_frame(FrameType.ABORT, error.code_for(0), request_id, encode_error(error))
+    return encode_frame(FrameType.ABORT, error.code, request_id, encode_error(error))
 
 
 @implementer(IIncomingStream)

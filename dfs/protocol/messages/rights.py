@@ -180,7 +180,7 @@ def to_write(name: str, spec: FileSpec | None) -> list[Need]:
     return found
 
 
-def to_upload_all(request: m.CreateUploads | m.ReserveUploads | m.StoreFiles) -> list[Need]:
+def to_upload_all(request: m.ReserveUploads | m.StoreFiles) -> list[Need]:
     return [need for upload in request.uploads for need in to_write(upload.name, upload.spec)]
 
 

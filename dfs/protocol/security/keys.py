@@ -1,13 +1,10 @@
-"""The cluster key, and the MACs that are made with it: the proofs in Hello, grants, receipts and removal orders.
+"""The cluster key, and the MACs that are made with it: grants, receipts and removal orders.
 
 Everything stands on a 32-byte key that all nodes of a cluster share and no client has; during a rotation they hold
 several (dfs.protocol.security.ring).  It never signs anything itself: HKDF-SHA256 (RFC 5869) derives a key
 for each use, so no MAC made for one use is valid for another.
 
 derived key   salt                                     context
-proof keys    dialer's nonce, listener's nonce         ``dfs hello 1`` + SHA-256 of
-(one each                                              the HELLO and WELCOME bodies
-direction)
 node key      cluster id                               ``dfs node 1``
 ticket key    cluster id                               ``dfs ticket 1``
 read key      cluster id                               ``dfs read 1``
@@ -15,9 +12,7 @@ grant key     cluster id                               ``dfs grant 1``
 removal key   cluster id                               ``dfs removal 1``
 receipt key   cluster id                               ``dfs receipt 1``
 
-Proofs are for nodes of releases before Noise.  The HELLO and WELCOME bodies hold names, roles, purposes, cluster ids,
-incarnations and version ranges, so a proof vouches for all of them and a replayed one
-is worthless.  MACs are HMAC-SHA256 and are compared in constant time.
+MACs are HMAC-SHA256 and are compared in constant time.
 """
 
 from __future__ import annotations
@@ -139,27 +134,6 @@ def read_key_file(disk: IDisk, path: str) -> bytes:
         hint = "copy the key file of a running node there, mode 0600"
         raise Forbidden(f"{path} holds no cluster key", hint) from None
     return key
-
-
-# ---- proofs of Hello -----------------------------------------------------------------------------
-
-
-@record
-class Proofs:
-    """The MACs that each side of one connection must show."""
-
-    dialer: bytes
-    listener: bytes
-
-
-def proofs(cluster_key: bytes, nonces: bytes, hello: bytes, welcome: bytes) -> Proofs:
-    """
-    The MACs by which both sides prove the cluster key.  ``nonces`` are the dialer's and the listener's, joined;
-    ``hello`` and ``welcome`` the bodies of both frames.
-    """
-    said = hashlib.sha256(len(hello).to_bytes(4, "big") + hello + welcome).digest()
-    dialer, listener = _hkdf(cluster_key, nonces, b"dfs hello 1" + said, 2)
-    return Proofs(_mac(dialer, b"dialer"), _mac(listener, b"listener"))
 
 
 def same_mac(shown: bytes, expected: bytes) -> bool:

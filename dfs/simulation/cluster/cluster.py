@@ -24,10 +24,12 @@ from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.server import ChunkServer
 from dfs.client.admin.keys import KeyState, Rotation
 from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
+from dfs.client.context.policies import Policies
 from dfs.disk.interfaces import IDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.interfaces import PROTOCOL_VERSIONS
+from dfs.protocol.messages import FolderPolicy
 from dfs.protocol.redundancy import LARGE_CODED_CHUNK
 from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key_file
 from dfs.protocol.security.logins import admin_login
@@ -67,7 +69,7 @@ class ClusterSettings:
     :ivar scrubs_tables: the members do so six times in a ``scrub_period``, so that most runs see a pass.
     :ivar capacity: of each server's disk.
     :ivar short_circuit: the servers count as one process, and the clients as programs on its machine.
-    :ivar fast_shards: see MetaConfig.
+    :ivar fast_shards: if False, clients at first store shards with a SHA-256, as older releases did.
     """
 
     meta_nodes: int = 3
@@ -145,7 +147,19 @@ class ClusterClient:
         watcher = (cluster.metadata_history, host.name, cluster.world.clock.seconds)
         caller: Any = RecordedCaller(context.caller, *watcher)
         reads: Any = context.any_member and RecordedReads(context.any_member, *watcher)
-        return Client(evolve(context, caller=caller, any_member=reads))  # anew, for its parts keep the context
+        context = evolve(context, caller=caller, any_member=reads)
+        if not cluster.fast_shards:
+            self._write_older_shards(context.policies)
+        return Client(context)  # anew, for its parts keep the context
+
+    def _write_older_shards(self, policies: Policies) -> None:
+        """Hide from the client that new shards are fast ones, until the cluster's ``fast_shards`` is set."""
+        ask = policies._ask
+
+        async def ask_older_leader(request: object, answer: type[FolderPolicy]) -> FolderPolicy:
+            return evolve(await ask(request, answer), fast_shards=self.cluster.fast_shards)
+
+        policies._ask = ask_older_leader
 
     def open(self) -> None:
         """Start the client program again, after its machine went down or to clear its memory."""
@@ -241,6 +255,7 @@ class SimulatedCluster:
         self.world = world
         self._site = site
         self.settings = settings if settings is not None else ClusterSettings()
+        self.fast_shards = self.settings.fast_shards
         self.first_key = key = new_cluster_key(entropy_of(world, site))
         self.login = admin_login(key)
         self.cluster_id = cluster_id_of(key)
@@ -374,7 +389,6 @@ class SimulatedCluster:
                 cluster_key=read_key_file(disk, KEY_FILE),
                 store="memory",
                 protect=True,
-                fast_shards=settings.fast_shards,
                 lowers_quorum=settings.lowers_quorum,
                 heartbeat_interval=settings.heartbeat_interval,
                 suspect_after=settings.suspect_after,

@@ -3,9 +3,12 @@ shard."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from attrs import evolve
 
 from dfs.client.api import Client
+from dfs.client.context.policies import POLICY_TTL
 from dfs.protocol.digests import is_fast
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
 from dfs.simulation.scenarios.coding import CHUNK, SIX, converted, findings
@@ -21,21 +24,23 @@ async def kinds(client: Client, name: str) -> set[bool]:
     return {is_fast(shard.sha256) for stripe in stripes if stripe for shard in stripe.shards}
 
 
-async def counts(env: Environment, client: Client) -> set[int]:
-    """Return the different numbers of fast hashes that the chunks of all stored files have."""
-    return {len(chunk.fast_hashes) for name in env.stored async for chunk in client.chunks(await client.stat(name))}
+async def counts(client: Client, names: Iterable[str]) -> set[int]:
+    """Return the different numbers of fast hashes that the chunks of these files have."""
+    return {len(chunk.fast_hashes) for name in names async for chunk in client.chunks(await client.stat(name))}
 
 
 async def through_schemes(env: Environment) -> None:
-    """Chunks have one fast hash for each data shard, whether they were coded in a batch, one by one, or by a
-    conversion.
+    """A chunk of an older release has a fast hash for each data shard.  A conversion drops them, because its shards
+    are fast ones.
     """
     _, client = await warmed(env)
     await env.put("d/odd", CHUNK + 70_001)
-    for scheme, count in ((None, 4), ("3+1", 3), ("2", 0), ("2+2", 2)):
+    found = await counts(client, ["d/odd"])
+    check(found == {4}, f"chunks have {found} fast hashes at first")
+    for scheme in ("3+1", "2", "2+2"):
         await converted(env, scheme)
-        found = await counts(env, client)
-        check(found == {count}, f"chunks have {found} fast hashes at {scheme or 'first'}")
+        found = await counts(client, env.stored)
+        check(found == {0}, f"chunks have {found} fast hashes at {scheme}")
         await env.check_readable()
     check(not await findings(env), "fsck finds fault with a healthy cluster")
 
@@ -48,11 +53,11 @@ async def plainly(env: Environment) -> None:
 
 
 async def both_kinds(env: Environment) -> None:
-    """An upgraded cluster turns fast shards on.  Older and newer files are scrubbed, rebuilt and converted."""
+    """A cluster has shards of an older release.  Older and newer files are scrubbed, rebuilt and converted."""
     _, client = await warmed(env)
     await env.put("d/before", CHUNK + 70_001)
-    check((await client.folders.coding()).offers_fast_shards, "fast shards are not offered")
-    await client.folders.use_fast_shards()
+    env.cluster.fast_shards = True
+    await env.sleep(POLICY_TTL)
     await put_all(env, client, [MEDIUM, 2 * CHUNK], "d/after/")
     for name in env.stored:
         check(await kinds(client, name) == {"after" in name}, f"{name} has shards of the wrong kind")

@@ -153,8 +153,6 @@ async def metadata_is_lost_and_moves(env: Environment) -> None:
     await env.sleep(1.0)
     await recovered_with_all(env, only_there)
     await check_no_fork(env)
-    coding = await (await env.cluster.client().enter()).folders.coding()
-    check(coding.offers_fast_shards, "the rebuild has turned fast shards on, although old clients may be in use")
 
 
 async def lose_all(env: Environment, moved: bool) -> tuple[list[Finding], list[str]]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 
 from dfs.client.errors import DFSError
 from dfs.simulation.cluster.cluster import ClusterClient, HostDown
@@ -25,8 +24,7 @@ async def change_schemes(client: ClusterClient, dice: Dice, is_active: Callable[
         await _set(client, dice.pick(SCHEMES), dice.pick(["", "", "", *FOLDERS]))
         await client.cluster.sleep(dice.pick([0.3, 2.0, 5.0]))
         if not client.cluster.settings.fast_shards and dice.chance(0.2):
-            with suppress(DFSError, HostDown):
-                await client.run((await client.enter()).folders.use_fast_shards())
+            client.cluster.fast_shards = True
 
 
 async def settle_scheme(client: ClusterClient) -> None:

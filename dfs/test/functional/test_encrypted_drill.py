@@ -12,7 +12,6 @@ from dfs.gateway.test.clients import boto_client
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.test.functional.client_view import all_seen, differences, fill_home
 from dfs.test.functional.test_minio import DOC, KEYS, NO_MINIO, GuideCase
-from dfs.test.functional.test_released import RELEASE_0_6_0, released_command
 from dfs.test.functional.test_sync_s3 import aws_environment
 
 PHOTO = b"the-content-of-a-photo" * 9
@@ -24,7 +23,7 @@ class EncryptedDrillTests(GuideCase):
     skip = NO_MINIO or (not shutil.which("age") and "age is not installed") or None
 
     def test_drill(self):
-        """MinIO's disk shows nothing but names, `age` opens a file by the manual's steps, and 0.6.0 keeps off.  After a
+        """MinIO's disk shows nothing but names, and `age` opens a file by the manual's steps.  After a
         fire the backup key brings everything back, and the new cluster goes on without copying it again."""
         self.start_minio().create_bucket(Bucket="backup", ObjectLockEnabledForBucket=True)
         self.environment |= aws_environment(self.folder, self.url, KEYS) | {"DFS_REPLICATION": "1"}
@@ -39,9 +38,6 @@ class EncryptedDrillTests(GuideCase):
         text = (DOC / "backups.md").read_text("utf-8").replace("https://s3.example", self.url)
         self.type(re.search(r"^aws s3 cp .*\nage -d .*", text, re.MULTILINE)[0])
         self.assertEqual(Path(self.folder, "a.jpg").read_bytes(), PHOTO)
-        with released_command(self, RELEASE_0_6_0):
-            self.assertIn("cannot run it", self.dfs("mirror", "run", "cloud", "s3://backup/b", "--once", code=7))
-            self.assertIn("newer dfs", self.dfs("mirror", "restore", "s3://backup", "--all", code=1))
 
         self.lose_cluster()
         admin = self.start_cluster()

@@ -172,14 +172,15 @@ class FireDrillTests(StandInCase):
 class ReleasedMirrorTests(StandInCase):
     def test_goes_on(self):
         """From the state and the objects that the command of 0.5.0 wrote, only what is new is copied."""
-        admin = self.start_cluster()
-        admin.create_bucket(Bucket="photos")
-        admin.put_object(Bucket="photos", Key="old", Body=b"old", Metadata={"camera": "x"})
-        run = "mirror", "run", "cloud", "s3://backup/photos", "--once"
-        self.dfs("mirror", "add", "cloud", "photos")
-        self.service.profile = AMAZON  # 0.5.0 needs more of a service
         with released_command(self, RELEASE_0_5_0):
+            admin = self.start_cluster()
+            admin.create_bucket(Bucket="photos")
+            admin.put_object(Bucket="photos", Key="old", Body=b"old", Metadata={"camera": "x"})
+            run = "mirror", "run", "cloud", "s3://backup/photos", "--once"
+            self.dfs("mirror", "add", "cloud", "photos")
+            self.service.profile = AMAZON  # 0.5.0 needs more of a service
             self.assertEqual(self.document(*run)["files"], 1)
+        self.upgrade_clusters()
         state = self.service.objects()["photos/.dfs-mirror.json"].body
         self.assertNotIn(b'"exposure"', state)
         self.assertTrue(json.loads(state).get("source"), "0.5.0 could not read the cluster's lineage")
@@ -189,29 +190,24 @@ class ReleasedMirrorTests(StandInCase):
         self.assertEqual((result["files"], result["compared_all"]), (1, False))
         self.assertEqual(self.document("mirror", "check", "--quick", *run[2:4])["same"], 2)
 
-        # It would copy nothing, report success, and replace the catalog at the target.
-        self.dfs("mirror", "add", "all", "--all", "--backup-key", Path(self.folder, "backup.key").as_posix())
-        with released_command(self, RELEASE_0_5_0):
-            self.assertIn("upgrade dfs", self.dfs("mirror", "run", "all", "s3://backup/all", "--once", code=1))
-        self.assertNotIn("all/.dfs-mirror.json", self.service.objects())
-
     def test_all_buckets_of_0_6_0(self):
         """A mirror that the command of 0.6.0 has run copies nothing again, to a service or to a cluster.  Its backups
         give back all but what they have not recorded."""
         self.service.profile = AMAZON
-        self.start_cluster()
-        admin = self.start_cluster()
-        second, first = self.machines
-        fill_home(self, admin)
-        self.dir = second
-        Path(self.folder, "far.login").write_text(self.dfs("user", "add", "site", "--allow", "backup/:all"))
-        Path(self.folder, "far.login").chmod(0o600)
-        self.dir = first
-        targets = {"cloud": ("s3://backup",), "far": ("dfs:backup", "--to", "far.login")}
-        for name, target in targets.items():
-            self.dfs("mirror", "add", name, "--all", "--backup-key", "backup.key")
-            with released_command(self, RELEASE_0_6_0):
+        with released_command(self, RELEASE_0_6_0):
+            self.start_cluster()
+            admin = self.start_cluster()
+            second, first = self.machines
+            fill_home(self, admin)
+            self.dir = second
+            Path(self.folder, "far.login").write_text(self.dfs("user", "add", "site", "--allow", "backup/:all"))
+            Path(self.folder, "far.login").chmod(0o600)
+            self.dir = first
+            targets = {"cloud": ("s3://backup",), "far": ("dfs:backup", "--to", "far.login")}
+            for name, target in targets.items():
+                self.dfs("mirror", "add", name, "--all", "--backup-key", "backup.key")
                 self.dfs("mirror", "run", name, *target, "--once")
+        self.upgrade_clusters()
         source = objects_seen(admin)
 
         for name, target in targets.items():

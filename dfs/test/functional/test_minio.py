@@ -51,6 +51,14 @@ class GuideCase(ServeCase):
         self.machines[self.disks(f"disk{host}")[0]] = self.serve(host, self.disks(f"disk{host}"))
         return boto_client(f"http://{self.address(host)}:9000", self.admin_keys())
 
+    def upgrade_clusters(self):
+        """Start each cluster again, with this version."""
+        chosen = self.dir
+        for host, (disk, served) in enumerate(self.machines.items(), 1):
+            self.assertEqual(served.stop(), 0)
+            self.machines[disk] = self.serve(host, [disk])
+        self.dir = chosen
+
     def blocks(self, page, language="sh"):
         text = (DOC / page).read_text("utf-8").replace("YOUR-KEY", KEYS[0]).replace("YOUR-SECRET", KEYS[1])
         text = re.sub(r"https?://(\w+\.example|localhost)(:\d+)?", self.url, text)

@@ -1,4 +1,4 @@
-"""What 0.1.0 and 0.2.0 stored is opened by this version, and their commands go on working with it."""
+"""What 0.1.0 and 0.2.0 stored is opened by this version."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.cluster import RealClusterCase
 
 ARCHIVES = Path(__file__).parent.parent / "released"
+PREVIOUS_RELEASE = "6b409b67"
 RELEASE_0_5_0 = "4d5e49e9"
 RELEASE_0_6_0 = "119efbed"
 SUMS = (ARCHIVES / "d9dc498" / "sums").read_text(encoding="utf-8")
@@ -61,14 +62,6 @@ def released_command(case: RealClusterCase, commit: str) -> Iterator[None]:
         case.dfs_program = ours
 
 
-def check_command(case: RealClusterCase, commit: str) -> None:
-    """The command of a release stores a file in the cluster, and reads it."""
-    path = case.local("by-old-command", 300_000)
-    with released_command(case, commit):
-        case.upload(path, "data/by-old-command")
-        case.assert_same("data/by-old-command", path)
-
-
 class ReleasedCase(RealClusterCase):
     """Starts the cluster of an archive."""
 
@@ -89,9 +82,8 @@ class ReleasedTests(ReleasedCase):
     """Clusters that commit d9dc498 left behind."""
 
     def test_berkeleydb(self) -> None:
-        """A cluster whose metadata lies in Berkeley DB has each file, byte for byte.  The old command works."""
+        """A cluster whose metadata lies in Berkeley DB has each file, byte for byte."""
         self.opens("berkeleydb")
-        check_command(self, "d9dc498")
 
     def test_semidbm(self) -> None:
         """A cluster whose metadata lies in semidbm has each file, byte for byte.  It is open until it is protected."""
@@ -120,9 +112,8 @@ class SecondReleaseTests(ReleasedCase):
         self.opens("berkeleydb")
 
     def test_semidbm(self) -> None:
-        """A cluster whose metadata lies in semidbm has all that it held.  The old command works."""
+        """A cluster whose metadata lies in semidbm has all that it held."""
         self.opens("semidbm")
-        check_command(self, "051896f9")
 
     def opens(self, engine: str) -> None:
         self.start("051896f9", engine)

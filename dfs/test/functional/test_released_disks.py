@@ -1,4 +1,5 @@
-"""The disks of a `dfs serve` of 0.3.0 and later open with all that they held, and their commands go on working."""
+"""The disks of a `dfs serve` of 0.3.0 and later open with all that they held.  Only the programs of the
+previous release work with them."""
 
 from __future__ import annotations
 
@@ -20,12 +21,11 @@ from botocore.exceptions import ClientError
 from dfs.cli.cluster.config import claim
 from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.served import ServeCase
-from dfs.test.functional.test_released import RELEASE_0_5_0, check_command, released_command, unpack
+from dfs.test.functional.test_released import PREVIOUS_RELEASE, RELEASE_0_6_0, released_command, unpack
 
 APPLICATION = {"access_key_id": "APPKEY0123456789", "secret_access_key": "app-secret-0123456789"}
 ANNA = {"access_key_id": "anna", "secret_access_key": "anna-secret-0123456789"}
 CLEO = {"access_key_id": "cleo", "secret_access_key": "cleo-secret-0123456789"}
-PREVIOUS_RELEASE = "119efbed"
 EVENT_PORT = 9191  # of the target for bucket events that the disks of 119efbed name
 FAR_SITE_CLAIM = 9192  # nothing listens there; the claim stands for the addresses that the disks of 0.7.0 name
 
@@ -126,10 +126,9 @@ class FourthReleaseTests(DisksCase):
     commit = "aa3b2fd2"
 
     def test_sqlite(self):
-        """Its tables are in SQLite, and nothing is encrypted.  The old command works."""
+        """Its tables are in SQLite, and nothing is encrypted."""
         self.opens(self.unpack("sqlite-plain"))
         self.dfs("fsck", "--deep")
-        check_command(self, self.commit)
 
     def test_berkeleydb_with_a_disk_key(self):
         """Its tables are in Berkeley DB, and the disks are encrypted."""
@@ -173,10 +172,9 @@ class FifthReleaseTests(DisksCase):
     commit = "0.5.0"
 
     def test_sqlite(self):
-        """Its shards are fast ones, and its rights have a group, patterns and a condition.  The old command works."""
+        """Its shards are fast ones, and its rights have a group, patterns and a condition."""
         self.opens(self.unpack("sqlite-plain"))
         self.dfs("fsck", "--deep")
-        check_command(self, RELEASE_0_5_0)
 
     def check_files(self, content, middle):
         self.assertTrue(self.dfs("cat", "data/large", "data/packed") == content + content[:middle])
@@ -305,6 +303,49 @@ class SixthReleaseSiteTests(FourthReleaseTests):
         self.assertNotIn("inbox/before", names)
 
 
+class SeventhReleaseSiteTests(SixthReleaseSiteTests):
+    """A site of 0.7.0 passes the tests of the sixth release with more in it, and has two backups in folders."""
+
+    commit = "6b409b67"
+
+    def test_released_commands(self):
+        """The command of 0.7.0 stores and reads in the upgraded cluster.  That of 0.6.0 is told what to upgrade."""
+        disks = self.unpack("sqlite-plain")
+        self.dir = disks[0]
+        self.serve_as_found(1, ["--existing", *disks])
+        path = self.local("by-old-command", 300_000)
+        with released_command(self, PREVIOUS_RELEASE):
+            self.upload(path, "data/by-old-command")
+            self.assert_same("data/by-old-command", path)
+            self.dfs("redundancy", "--fast-shards", "--yes")
+        with released_command(self, RELEASE_0_6_0):
+            refusal = self.dfs("ls", code=1)
+        self.assertIn("this client runs dfs 0.6.0 and needs an upgrade to 0.7.0 or later", refusal)
+        self.assertIn("upgrade dfs on this machine", refusal)
+
+    def test_plain_folder(self):
+        """A new cluster gets files and users from the backup in a folder."""
+        self.restores_folder("berkeleydb-encrypted", "c/usb", "c/backup.key")
+
+    def test_encrypted_folder(self):
+        """A new cluster gets files and users from the encrypted backup in a folder."""
+        self.restores_folder("sqlite-plain", "c/sealed", "c/sealed.key")
+
+    def restores_folder(self, name, folder, key):
+        unpack(self, self.commit, name)
+        self.is_encrypted = name.endswith("encrypted")
+        self.serve_new()
+        self.dfs("mirror", "restore", os.path.join(self.folder, folder), "--all", "--backup-key", key)
+        self.assertTrue(self.dfs("cat", "data/a.bin", "later/kept") == self.large_content()[0] + "two\n")
+        self.assertIn("cleo", self.dfs("user", "list"))
+
+    def check_files(self, content, middle):
+        super().check_files(content, middle)
+        self.assertEqual(self.dfs("cat", "later/kept"), "two\n")
+        self.assertIn("3000", self.dfs("history", "show", "later/"))
+        self.assertIn("sealed", self.dfs("mirror", "list"))
+
+
 class SeventhReleaseTests(DisksCase):
     commit = "0.7.0"
 
@@ -397,20 +438,20 @@ class FloorTests(ServeCase):
         self.dfs("fsck", "--deep")
 
     def test_machine_just_below_the_floor(self):
-        """A machine of 0.5.0 is too old as well, although its folders have passed the check of that release."""
+        """A machine of 0.6.0 is too old as well, although its folders have passed the check of that release."""
         one, two = self.disks("a", "b"), self.disks("c")
-        with released_command(self, RELEASE_0_5_0):
+        with released_command(self, RELEASE_0_6_0):
             first = self.serve(1, one)
             self.serve(2, two, "--join", self.document("invite")["invitation"])
             self.until(lambda: len(self.seats()) == 3, "three members")
             self.power_off(first)
             self.power_off(self.serve(1, one))
-        self.assertEqual({path.read_text() for path in Path(one[0]).rglob("floor")}, {"6\n"})
+        self.assertEqual({path.read_text() for path in Path(one[0]).rglob("floor")}, {"7\n"})
 
         before = contents(one)
         refused = self.run_dfs("serve", "--address", self.address(1), *one)
         self.assertEqual(refused.returncode, 2)
-        self.assertRegex(refused.stderr.decode(), "(?s)runs dfs 0.5.0.*first install 0.6.0")
+        self.assertRegex(refused.stderr.decode(), "(?s)runs dfs 0.6.0.*first install 0.7.0")
         self.assertTrue(contents(one) == before)
 
     def test_machines_of_the_third_release(self):
@@ -438,7 +479,6 @@ class FloorTests(ServeCase):
         self.power_off(first)
         self.serve(1, one)
         self.assert_same("data/file", path)
-        check_command(self, "edacbd4d")
 
     def two_old_machines(self, one, two):
         """Returns their processes, once they have three members.

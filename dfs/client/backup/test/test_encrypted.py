@@ -12,7 +12,7 @@ from dfs.client.backup.mirrors import Target
 from dfs.client.backup.stored_targets import OLDER_KEY
 from dfs.client.backup.target.state import STATE, State
 from dfs.client.backup.test.test_lost import lose_files
-from dfs.client.errors import BadRequest, PermissionDenied
+from dfs.client.errors import BadRequest
 from dfs.client.past.times import show_time
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync import sender
@@ -20,9 +20,7 @@ from dfs.client.sync.bucket import is_note
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, Stored
 from dfs.client.sync.test.test_line import PART, PARTS, LineCase, content
 from dfs.client.sync.test.test_services import FILES, TARGET, ServiceCase
-from dfs.metaserver.requests import mirrors as mirror_requests
 from dfs.protocol import messages as m
-from dfs.protocol.levels import LEVEL
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.test.marks import slow
 
@@ -235,13 +233,11 @@ class RestoreTests(EncryptedCase):
 class RunnerTests(EncryptedCase):
     @slow
     def test_nothing_plain(self):
-        """No runner copies the files as they are: not to a cluster, not an older one, and not after a change."""
+        """No runner copies the files as they are: not to a cluster, and not after a change."""
         self.assertIn("cannot have a target", self.refusal("run m dfs:b --to admin --once"))
         plain = m.MirrorTarget(TARGET, self.service.url, access_key="key")
         change = self.fs.mirrors._change(m.ConfigureMirror, "m", None, plain, m.TargetSecrets(), "", (), ())
         self.assertRaises(BadRequest, self.do, change)
-        self.patch(mirror_requests, "STORED_TARGET_LEVEL", LEVEL + 1)
-        self.assertRaises(PermissionDenied, self.run_once)
         self.assertEqual(self.service.objects(), {})
 
     @slow

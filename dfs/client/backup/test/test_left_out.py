@@ -1,14 +1,9 @@
 """A mirror of all buckets that leaves some out."""
 
-import os
-
 from dfs.cli.admin.status import mirror_line
 from dfs.cli.errors import UsageError
 from dfs.client.backup.test.test_whole import WholeCase
 from dfs.client.errors import BadRequest, FileNotFound
-from dfs.metaserver.cluster.feature_level import FeatureLevel
-from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.levels import LEVEL_8
 from dfs.test.marks import slow
 
 AT_TARGET = "all dfs:backup --from source"
@@ -57,18 +52,3 @@ class LeftOutTests(WholeCase):
         self.assertRaises(BadRequest, self.mirror, "change one --leave-out camera")
         for words in ("change all", "add two a --leave-out camera", "add two a --limit 5MB"):
             self.assertRaises(UsageError, self.mirror, words)
-
-    @slow
-    def test_add_during_an_upgrade(self):
-        """A cluster that cannot leave buckets out yet gets no mirror that would copy them, and no key is left."""
-        self.put("1", folder="camera/")
-        key = self.mktemp()
-        words = f"add two --all --leave-out camera --backup-key {key}"
-        older = self.patch(FeatureLevel, "has", lambda self, level: level <= LEVEL_8)
-        self.assertRaises(UnknownRequest, self.mirror, words)
-        self.assertEqual([each.name for each in self.do(self.fs.mirrors.list())], ["all"])
-        self.assertFalse(os.path.exists(key))
-
-        older.restore()
-        self.mirror(words)
-        self.assertEqual(self.do(self.fs.mirrors.find("two")).details.left_out, ("camera/",))

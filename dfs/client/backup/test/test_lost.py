@@ -20,9 +20,7 @@ from dfs.client.sync.test.test_services import TARGET, ServiceCase
 from dfs.health.advice import restore_lost
 from dfs.health.mirror_status import MirrorStatus
 from dfs.health.mirror_targets import title_and_flags
-from dfs.metaserver.requests import mirrors as mirror_requests
 from dfs.protocol import messages as m
-from dfs.protocol.levels import LEVEL
 from dfs.protocol.values import ETAG, TAG, LockMode, Properties
 from dfs.simulation.mirror.losses import lose
 from dfs.test.marks import slow
@@ -241,15 +239,6 @@ class BucketTests(ServiceCase):
         self.assertRegex(self.mirror("list")["target"], rf"^{TARGET}/ at \S+$")
         self.mirror(line.removeprefix("dfs mirror "))
         self.assertEqual(self.do(self.fs.read("a/old")), b"old")
-
-    def test_older_client(self):
-        """It is not sent the flags, because it would show them as a part of the target."""
-        self.serve(AMAZON)
-        self.mirror(f"run m {TARGET} --once --endpoint-url {os.environ['AWS_ENDPOINT_URL']}")
-        present = self.status()
-        self.patch(mirror_requests, "MIRROR_ALARM_LEVEL", LEVEL + 1)
-        self.assertEqual((present.target_flags[0], self.status().target_flags), ("--endpoint-url", ()))
-        self.assertEqual(self.status().target, present.target)
 
     @slow
     def test_from_a_service(self):

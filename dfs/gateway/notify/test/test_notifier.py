@@ -1,6 +1,5 @@
 """Who sends what, with several gateways on a simulated cluster."""
 
-from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -10,7 +9,7 @@ from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.services import GatewayConfig, Services
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import NotifyRecord
-from dfs.protocol.messages import Delivery, NotifyTarget, PollNotifications
+from dfs.protocol.messages import Delivery, NotifyTarget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
 from dfs.test.marks import slow
@@ -231,22 +230,6 @@ class HeartbeatTests(NotifierCase):
         self.cluster.start()
         self.world.run(30.0)
         self.assertEqual(len(self.beats), 4)
-
-    @slow
-    def test_older_gateway(self):
-        """A gateway that would post problems to a heartbeat is not told of it, and yields to a newer one."""
-        self.cluster.run(self.notify.add(PING, heartbeat=True))
-        self.crash("a", "b", "c")
-        self.world.run(20.0)
-        older = self.cluster.client().files
-        caller = older._context.caller._caller
-        caller.identity = evolve(caller.identity, level=5)
-        poll = PollNotifications("old", 0, (Delivery(NotifyTarget(HOOK)),))
-        self.assertEqual(self.cluster.run(older.monitor.poll_notifications(poll)).deliveries, poll.deliveries)
-        self.assertIn("too old", self.cluster.run(self.notify.list()).deliveries[1].failure)
-        self.boot("b")
-        self.world.run(5.0)
-        self.assertEqual((self.sender(), len(self.beats)), ("b", 1))
 
     @slow
     def test_no_command(self):

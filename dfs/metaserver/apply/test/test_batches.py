@@ -33,7 +33,6 @@ from dfs.protocol.messages import (
     DurableReplica,
     FilesCommitted,
     FilesDeleted,
-    FinishedUpload,
     FinishOutcome,
     GetFile,
     GrantedUpload,
@@ -72,11 +71,11 @@ class TogetherTests(SynchronousTestCase):
         written = self.bench.written(upload.file_id, 0, upload.generation, (3, 1, 2), length)
         self.assertEqual(self.bench.commit(written), (CommitOutcome.COMMITTED,))
 
-    def finished(self, upload: GrantedUpload, size: int, epoch: int = 1) -> FinishedUpload:
+    def finished(self, upload: GrantedUpload, size: int, epoch: int = 1) -> commands.FinishedUpload:
         count = 1 if size else 0
-        return FinishedUpload(upload.file_id, epoch, size, count, file_digest(sha(0) * count))
+        return commands.FinishedUpload(upload.file_id, epoch, size, count, file_digest(sha(0) * count))
 
-    def commit(self, *files: FinishedUpload) -> FilesCommitted:
+    def commit(self, *files: commands.FinishedUpload) -> FilesCommitted:
         answer = self.bench.do(commands.CommitFiles(self.bench.operation(), 8, files))
         assert isinstance(answer, FilesCommitted)
         return answer

@@ -19,7 +19,6 @@ from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden, UploadGone
 from dfs.protocol.interfaces import IConnection
-from dfs.protocol.levels import SHARDS_LEVEL
 from dfs.protocol.messages import (
     BeginRebuild,
     ChunkCommit,
@@ -107,7 +106,7 @@ class SettlingTests(SynchronousTestCase):
         cluster.world.run_until(lambda: all(leader.inventories.may_delete(node) for node in nodes))
         for chunk in cluster.chunks:
             chunk.stop()  # no heartbeat disturbs
-        connection = cast(IConnection, SimpleNamespace(peer=SimpleNamespace(trusted=True, user="", level=SHARDS_LEVEL)))
+        connection = cast(IConnection, SimpleNamespace(peer=SimpleNamespace(trusted=True, user="")))
         for request, patient in ((BeginRebuild(FileId(FILE), Generation(GENERATION)), True), (part(), False)):
             answer = service.handle(connection, request)
             cluster.world.run(1.0 if patient else 0.0)

@@ -12,15 +12,11 @@ from dfs.metaserver.background.warnings import REPORT_LIFETIME
 from dfs.metaserver.leader import census as taker
 from dfs.metaserver.leader.pace import LONG_IDLE_INTERVAL
 from dfs.metaserver.leader.periodic_job import PeriodicJob
-from dfs.metaserver.requests.safety import SafetyRequests
 from dfs.metaserver.tables import census, queries, schema
 from dfs.protocol.errors import Unavailable
-from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL_8
-from dfs.protocol.messages import DiskLabel, GetSafety, NodeChange, ReportDisks, UnusedFolder
+from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
 from dfs.protocol.messages.safety import FailedStart
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import Purpose, Role
 from dfs.raft.survivor import EPOCH
 from dfs.runtime import rest
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -55,14 +51,9 @@ class SiteTests(SafetyCase):
     settings = ClusterSettings(chunk_servers=4, racks=("x/r1", "x/r2", "y", "z"))
 
     def test_sites(self):
-        """The census counts by the first level of the racks.  A client of 0.6.0 is not sent that count."""
+        """The census counts by the first level of the racks."""
         self.store("file")
         self.assertEqual([group.sites for group in self.health().census.groups], [2])
-
-        service = self.cluster.leader().program._service
-        old = PeerInfo(Role.CLIENT, "old", Purpose.CONTROL, b"", True, "10.9.9.9:1", level=LEVEL_8)
-        answer = self.do(SafetyRequests(service.services, service.leading).safety(old, GetSafety(False)))
-        self.assertEqual([group.sites for group in answer.census.groups], [None])
 
 
 class CensusTests(SafetyCase):

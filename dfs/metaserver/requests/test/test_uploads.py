@@ -178,7 +178,7 @@ class UploadingTests(SynchronousTestCase):
         of small files too (S40)."""
         cluster = self.cluster(3, short=True)
         self.assertEqual(cluster.create("a").lease_ms, 2000)
-        together = m.CreateUploads(cluster.operation(), CHUNK_SIZE, 3, (m.NewUpload("b", 1),))
+        together = m.ReserveUploads(CHUNK_SIZE, 3, (m.NewUpload("b", 1),))
         self.assertEqual(cluster.done(together, m.UploadsGranted).lease_ms, 2000)
 
     def test_reserved_ids(self) -> None:

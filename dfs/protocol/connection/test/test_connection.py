@@ -26,6 +26,7 @@ from dfs.protocol.errors import (
     UnknownRequest,
 )
 from dfs.protocol.interfaces import IConnection, IService
+from dfs.protocol.levels import OLDEST_LEVEL
 from dfs.protocol.limits import MAX_INCOMING, MAX_MESSAGE_TEXT, MAX_ONE_WAY_BUFFER, MAX_OUTGOING
 from dfs.protocol.messages import (
     AddReplicas,
@@ -101,7 +102,7 @@ class RequestTests(SynchronousTestCase):
     def test_older_peer(self) -> None:
         """An older server's refusal of an unknown request says which server needs the upgrade."""
         self.service.answer = lambda _: fail(UnknownRequest("no message of code 0xab"))
-        self.connection.peer = attrs.evolve(self.connection.peer, level=5)
+        self.connection.peer = attrs.evolve(self.connection.peer, level=OLDEST_LEVEL)
         error = self.assertRaises(UnknownRequest, self.bed.until, self.connection.call(ASK, 5))
         self.assertIn("meta-1 is not upgraded", error.message)
 
@@ -122,14 +123,13 @@ class RequestTests(SynchronousTestCase):
             self.assertIs(type(decode_error(code, encode_error(cls("x")))), cls)
         self.assertIs(type(decode_error(9999, encode_error(BadRequest("x")))), InternalError)
 
-    def test_older_peers_and_newer_errors(self) -> None:
-        """An older peer gets the code of the base class, and the words that it sends stand for the newer class."""
+    def test_errors_in_old_tables(self) -> None:
+        """Old tables remember the code of the base class, and the words stand for the newer class."""
         for error, old in (
             (MalformedMessage("malformed GetFile: one byte too many"), BadRequest),
             (TooManyParts("'log' has more than 1024 parts here"), BadRequest),
             (NotReady("the new leader is getting ready"), Unavailable),
         ):
-            self.assertEqual((error.code_for(4), error.code_for(5)), (old.code, error.code))
             self.assertIs(type(decode_error(old.code, encode_error(error))), type(error))
 
     def test_long_sentences_are_cut(self) -> None:

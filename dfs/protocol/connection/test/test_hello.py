@@ -10,11 +10,9 @@ from dfs.protocol.connection.frames import Frame, FrameDecoder, FrameType
 from dfs.protocol.connection.hello import Handshake, Hello
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden, VersionMismatch, WrongCluster
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.levels import OLDEST_LEVEL
+from dfs.protocol.levels import OLDEST_LEVEL, RELEASE_OF_LEVEL
 from dfs.protocol.messages.failures import encode_error
-from dfs.protocol.security.keys import proofs
-from dfs.protocol.security.ring import Ring
-from dfs.protocol.test.nodes import KEY, identity
+from dfs.protocol.test.nodes import identity
 from dfs.protocol.values import Purpose, Role
 
 
@@ -49,21 +47,13 @@ def shake(dialer: Handshake, listener: Handshake) -> None:
 META = identity(Role.META, "meta-1")
 CHUNK = identity(Role.CHUNK, "chunk-1")
 CLIENT = identity(Role.CLIENT, "client-1", key=b"", cluster=b"")
+COMMAND = identity(Role.META, "dfs key")
 
 
 def first_hello(who: Identity, purpose: Purpose = Purpose.CONTROL) -> Frame:
     """The HELLO of 0.1.0, which ends after the founding."""
     frame = frame_of(sides(who, META, purpose)[0].start())
     return attrs.evolve(frame, body=frame.body[: Codec(Hello).decode_first(frame.body)[1] + 16])
-
-
-def shake_without_noise(who: Identity, listener: Handshake, purpose: Purpose = Purpose.CONTROL) -> None:
-    """Dial as 0.1.0 does with the cluster key."""
-    hello = first_hello(who, purpose)
-    welcome = frame_of(listener.receive(hello))
-    assert isinstance(who.key, bytes)
-    macs = proofs(who.key, b"d" * 32 + b"l" * 32, hello.body, welcome.body)
-    assert frame_of(listener.receive(Frame(FrameType.PROOF, 0, 0, macs.dialer))).body == macs.listener
 
 
 class AcceptedTests(SynchronousTestCase):
@@ -103,35 +93,20 @@ class AcceptedTests(SynchronousTestCase):
         self.assertIsNotNone(dialer.established)
 
     def test_founding_is_told(self) -> None:
-        """Each side learns the other's founding; one that does not know its own, or is of a version that does not
-        name it, is let in (S39)."""
+        """Each side learns the other's founding; one that does not know its own is let in (S39)."""
         for one, other in ((b"f" * 16, b"f" * 16), (b"f" * 16, b""), (b"", b"f" * 16)):
             dialer, listener = sides(attrs.evolve(CHUNK, founding=one), attrs.evolve(META, founding=other))
             shake(dialer, listener)
             assert dialer.established is not None and listener.established is not None
             self.assertEqual(dialer.established.founding, other or bytes(16))
             self.assertEqual(listener.established.founding, one or bytes(16))
-        dialer, listener = sides(CLIENT, attrs.evolve(META, founding=b"f" * 16))
-        listener.receive(Frame(FrameType.HELLO, 0, 0, first_hello(CLIENT).body[:-16]))
-        assert listener.established is not None
-        self.assertEqual(listener.established.founding, bytes(16))
 
-    def test_older_commands(self) -> None:
-        """A client of any release is let in, and so is a command with the cluster key, such as `dfs key` (S39)."""
-        for who in (CLIENT, identity(Role.META, "dfs key")):
-            dialer, listener = sides(attrs.evolve(who, level=4), META)
+    def test_previous_release(self) -> None:
+        """A client, a command with the cluster key and a server of the previous release are let in (S39)."""
+        for who in (CLIENT, COMMAND, CHUNK):
+            dialer, listener = sides(attrs.evolve(who, level=OLDEST_LEVEL), META)
             shake(dialer, listener)
             self.assertIsNotNone(listener.established)
-
-    def test_command_without_noise(self) -> None:
-        """A command of 0.1.0 proves the first cluster key with a MAC, until that key is retired (S39)."""
-        command, listener = identity(Role.META, "rebuild"), sides(CHUNK, META)[1]
-        shake_without_noise(command, listener)
-        assert listener.established is not None
-        self.assertTrue(listener.established.trusted)
-        retired = attrs.evolve(META, key=Ring.decode(KEY).added(b"s" * 32).switched().retired().encode())
-        self.assertRaises(Forbidden, shake_without_noise, command, sides(CHUNK, retired)[1])
-        self.assertRaises(Forbidden, shake_without_noise, attrs.evolve(command, key=b"x" * 32), sides(CHUNK, META)[1])
 
 
 class RefusedTests(SynchronousTestCase):
@@ -160,16 +135,37 @@ class RefusedTests(SynchronousTestCase):
         meta, chunk = (attrs.evolve(each, level=OLDEST_LEVEL - 1) for each in (META, CHUNK))
         for dialer, purpose in ((chunk, Purpose.CONTROL), (meta, Purpose.RAFT), (meta, Purpose.SNAPSHOT)):
             self.refused(VersionMismatch, dialer, purpose=purpose)
-            self.assertRaises(VersionMismatch, shake_without_noise, dialer, sides(CHUNK, META)[1], purpose)
         for dialer in (CLIENT, CHUNK):
             error = self.assertRaises(VersionMismatch, shake, *sides(dialer, meta))
-            self.assertIn("meta-1 runs dfs 0.5.0", error.message)
+            self.assertIn(f"meta-1 runs dfs {RELEASE_OF_LEVEL[OLDEST_LEVEL - 1]}", error.message)
+
+    def test_client_too_old(self) -> None:
+        """A client below the floor is told what to upgrade, and raises no alarm, also with the cluster key (S39)."""
+        for who in (CLIENT, COMMAND):
+            dialer, listener = sides(attrs.evolve(who, level=8), META)
+            error = self.assertRaises(VersionMismatch, shake, dialer, listener)
+            floor = RELEASE_OF_LEVEL[OLDEST_LEVEL]
+            self.assertEqual(error.message, f"this client runs dfs 0.6.0 and needs an upgrade to {floor} or later")
+            self.assertEqual((listener.established, listener.is_too_old), (None, False))
+
+    def test_first_release(self) -> None:
+        """A peer of 0.1.0 gets the sentence too.  It proves no key, so it raises no alarm (S39)."""
+        for who in (CLIENT, COMMAND, CHUNK):
+            _, listener = sides(who, META)
+            error = self.assertRaises(VersionMismatch, listener.receive, first_hello(who))
+            self.assertIn("runs dfs 0.1.0", error.message)
+            self.assertFalse(listener.is_too_old)
+
+    def test_key_without_a_claim(self) -> None:
+        """A dialer that says it holds the cluster key, but names no secret, is not let in as a guest (S43)."""
+        dialer, listener = sides(CHUNK, META)
+        body = dialer._body(dialer._mine)
+        self.assertRaises(Forbidden, listener.receive, Frame(FrameType.HELLO, 0, 0, body))
 
     def test_too_old_without_the_key(self) -> None:
         """A stranger cannot pass for a server that is too old, whose member would then never be replaced (S43)."""
         stranger = attrs.evolve(CHUNK, level=OLDEST_LEVEL - 1, key=b"x" * 32)
         self.refused(Forbidden, stranger)
-        self.assertRaises(Forbidden, shake_without_noise, stranger, sides(CHUNK, META)[1])
 
     def test_other_founding(self) -> None:
         """A node of a cluster that other members founded under the same key is refused, with a sentence (S28)."""

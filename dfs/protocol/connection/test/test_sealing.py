@@ -77,8 +77,8 @@ class HelloTests(SynchronousTestCase):
         for first, second in ((hello_ends, None), (None, welcome_ends), (hello_ends, welcome_ends)):
             dialer, listener = sides(CHUNK, META)
             hello = frame_of(dialer.start())
-            welcome = frame_of(listener.receive(evolve(hello, body=hello.body[:first])))
             with self.assertRaises((Forbidden, VersionMismatch)):
+                welcome = frame_of(listener.receive(evolve(hello, body=hello.body[:first])))
                 listener.receive(frame_of(dialer.receive(evolve(welcome, body=welcome.body[:second]))))
             self.assertEqual((dialer.established, listener.established), (None, None))
 

@@ -36,7 +36,6 @@ class ChecksTests(SynchronousTestCase):
             raise Forbidden("this upload may not be")
 
         self.patch(UploadRequests, "create", refuse)
-        self.patch(UploadRequests, "create_batch", refuse)
         self.assertIn("a fresh write failed", self.violations())
 
     def test_acknowledged_before_it_is_durable(self) -> None:

@@ -2,9 +2,7 @@
 
 from dfs.chunkserver.reports.members import Reporters
 from dfs.health import ProblemKind
-from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.healing.planner import Planner
-from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.messages import NodeChange
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
@@ -201,17 +199,6 @@ class StopTests(RebootCase):
         gone.start()
         self.wait(DEAD_AFTER)
         self.assertEqual(self.disks(gone)[0].state, NodeState.MAINTENANCE)
-
-    def test_older_member(self):
-        """While a member may be of 0.6.0, the log gets nothing new.  The server is still out of placement at once."""
-        *_, gone = self.cluster(1, 1, 1)
-        self.patch(FeatureLevel, "has", lambda self, level: level <= LEVEL_8)
-        self.shut_down(gone)
-        began = self.world.clock.now
-        self.write("meanwhile", b"content")
-        self.assertLess(self.world.clock.now - began, 1.0)
-        self.wait(2 * DEAD_AFTER)
-        self.assertEqual([(disk.state, disk.repair_in) for disk in self.disks(gone)], [(NodeState.DEAD, None)])
 
     def test_check_of_the_event(self):
         """The event of the hunts fails if a chunk server stops without a word."""

@@ -5,12 +5,10 @@ from collections import Counter
 from dfs.cli.admin.status import health_document, witness_lines
 from dfs.cli.serve import welcome
 from dfs.disk.watermarks import watermarks_of
-from dfs.protocol.levels import LEVEL_8, WITNESS_LEVEL
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.disk_names import disk_of, is_witness, machine_of
 from dfs.serve import members
-from dfs.serve.metadata_disk import why_no_vote
 from dfs.simulation.serve import unequal
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.test.test_recovery import ServeCase
@@ -233,7 +231,7 @@ class WitnessTests(UnequalCase):
 
     @slow
     def test_waits_for_a_second_machine(self):
-        """Beside one machine it gets no vote, which status tells; nor while an older release would take it away."""
+        """Beside one machine it gets no vote, which status tells."""
         self.machine(1)
         self.machine(0)
         self.assertEqual(self.voters(), ["nasa"])
@@ -241,4 +239,3 @@ class WitnessTests(UnequalCase):
         self.machine(1)
         self.wait()
         self.assertEqual((self.voters(), self.health().problems), (["nasa", "nasb", "nasc"], ()))
-        self.assertEqual([bool(why_no_vote(level, 2)) for level in (LEVEL_8, WITNESS_LEVEL)], [True, False])
