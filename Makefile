@@ -18,7 +18,7 @@ ONLY =
 TAG =
 IMAGE =
 
-.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional front-ends doors test-long chaos kubernetes lab soak planted bench-check release clean
+.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional front-ends test-long chaos kubernetes lab soak planted bench-check release clean
 
 help:
 	@echo 'make demo             dfs serve stores files, is killed, loses a disk, heals and undoes'
@@ -78,8 +78,6 @@ docs: setup
 
 functional: setup-extras
 	@$(RUN) tools/check.py functional --times $(N)
-
-doors: front-ends
 
 front-ends: setup-extras
 	@$(RUN) tools/check.py browser mount test_s3_clients

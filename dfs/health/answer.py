@@ -191,10 +191,6 @@ class Capacity:
         return 3600 * length * self.written.overhead / self.growth if self.growth and self.growth >= 1 else None
 
 
-Room = Capacity
-"""The name of the class up to version 0.5.0."""
-
-
 @frozen
 class Health:
     """The assessment of a cluster: how safe the files are, and what to do.  A field is None while it is not known.

@@ -35,7 +35,6 @@ class Starter(enum.Enum):
 
     SERVE = "serve"  # `dfs serve`
     OPERATOR = "operator"  # the units of `dfs init`, twistd, or `dfs cluster up`
-    LOCAL = "local"  # is not reported; programs for 0.4.0 may name it
 
 
 def host_of(address: str) -> str:

@@ -56,8 +56,6 @@ class Names:
         """Whether a look-up of this host is still waiting for the name servers."""
         return host in self._running
 
-    is_looking = is_resolving  # the name up to version 0.5.0
-
     def addresses(self, host: str) -> Deferred[Hosts]:
         """The IP addresses of a name.  Fails with NameNotFound.  Cancelling gives up the result, not the look-up."""
         waiting = self._waiting.setdefault(host, [])

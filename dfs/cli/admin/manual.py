@@ -15,8 +15,6 @@ from dfs.manual import pages
 NOT_FOUND = 3
 HOW_TO_READ = """`dfs manual PAGE` shows a page, and `dfs manual PAGE SECTION` one section.
 Begin with `dfs manual index`. The web console has the same pages under Help."""
-MOVED = {"by-hand": "reference/daemons", "glossary": "reference/glossary", "something-is-wrong": "recovery"}
-"""Where a page of an earlier release, or some of its sections, are now.  Released messages name the former address."""
 
 
 def _short_name(name: str) -> str:
@@ -37,20 +35,19 @@ def read(page: str, section: str = "") -> str:
     name, _, linked = page.partition("#")
     name = _short_name(name)
     known = _pages()
-    texts = [known[each].read_text(encoding="utf-8") for each in (name, MOVED.get(name)) if each in known]
-    if not texts:
+    if name not in known:
         near = get_close_matches(name, known, 1)
         guess = f"did you mean {near[0]}? " if near else ""
         raise CommandFailed(f"the manual has no page {name!r}", f"{guess}`dfs manual` lists the pages", NOT_FOUND)
 
+    text = known[name].read_text(encoding="utf-8")
     wanted = pages.anchor(section or linked)
     if not wanted:
-        return texts[0]
-    for text in texts:
-        if found := pages.section(text, wanted):
-            return found
+        return text
+    if found := pages.section(text, wanted):
+        return found
 
-    anchors = ", ".join(pages.anchor(each.title) for each in pages.headings(texts[0]) if each.level <= 2)
+    anchors = ", ".join(pages.anchor(each.title) for each in pages.headings(text) if each.level <= 2)
     raise CommandFailed(f"the page {name} has no section {wanted!r}", f"its main sections: {anchors}", NOT_FOUND)
 
 

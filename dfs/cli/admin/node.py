@@ -208,7 +208,7 @@ def _maintenance_flags(parser: Parser) -> None:
         help="how long the server will be away, such as 10m; at most 7 days",
     )
     how_long.add_argument(
-        "--off", "--end", dest="end", action="store_true", help="end the maintenance, or the wait for a machine, now"
+        "--off", dest="end", action="store_true", help="end the maintenance, or the wait for a machine, now"
     )
 
 

@@ -281,7 +281,7 @@ def _expire_flags(parser: Parser) -> None:
     change.add_argument(
         "--versions-after", type=flags.age, metavar="AGE", help="erase S3 versions this long after they were replaced"
     )
-    change.add_argument("--off", "--never", dest="never", action="store_true", help="remove this folder's own rules")
+    change.add_argument("--off", dest="never", action="store_true", help="remove this folder's own rules")
     add = parser.add_argument
     add("--tag", type=flags.prefix, action="append", metavar="KEY=VALUE", help="only files with all these S3 tags")
     add("--larger-than", type=flags.size, metavar="SIZE", help="only files above this size, such as 100MiB")

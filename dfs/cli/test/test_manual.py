@@ -18,22 +18,6 @@ from dfs.test.pieces import ROOT
 NAMED = re.compile(r"dfs manual ([a-z][^`\\]*)")
 """The arguments of the command in a message.  A script of the shell writes a backslash before the backtick."""
 
-RELEASED = (
-    "by-hand messages",
-    "by-hand remove-or-replace-a-metadata-server",
-    "configuration",
-    "containers files-that-go-with-the-container",
-    "containers if-minios-image-is-gone",
-    "index",
-    "security convert-a-running-cluster",
-    "security policies-and-groups",
-    "serve put-the-metadata-on-an-ssd",
-    "something-is-wrong a-disk-and-its-clone",
-    "something-is-wrong files-cannot-be-read",
-    "upgrades",
-)
-"""The addresses that the messages of released versions name."""
-
 CHECKOUT_ONLY = re.compile(r"\bdoc/[\w/-]+\.md")
 
 
@@ -98,11 +82,6 @@ class MessageTests(SynchronousTestCase):
             page, *_ = words.split()
             text = (ROOT / "doc" / f"{page}.md").read_text("utf-8")
             self.assertIn(printed(*words.split()).strip(), text, words)
-
-    def test_released_addresses(self):
-        """What a released message names is still shown."""
-        for words in RELEASED:
-            self.assertTrue(printed(*words.split()), words)
 
     @slow
     def test_no_path_of_the_checkout(self):

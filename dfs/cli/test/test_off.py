@@ -16,7 +16,6 @@ whatif audit metrics bench completion manual cluster init meta key store rebuild
 SAME = {
     "quota set p --json 1GiB": "quota set p 1GiB --json",
     "redundancy p --off": "redundancy p unset",
-    "expire p --off": "expire p --never",
     "history set p --off": "history set p --keep off",
     "history set p --feed --off": "history set p --no-feed",
     "lock set p/a --off": "lock set p/a --remove",
@@ -24,7 +23,6 @@ SAME = {
     "protect --off": "protect off",
     "protect --at-rest --off": "protect off --at-rest",
     "node drain n --off": "node undrain n",
-    "node maintenance n --off": "node maintenance n --end",
     "rebalance --off": "rebalance --stop",
     "set p/a k l --off": "set p/a k= l=",
 }

@@ -58,6 +58,6 @@ class FolderTests(RealClusterCase):
         self.assertEqual(self.document("expire", "logs", "--after", "1ms", "--dry-run"), {"files": 1, "bytes": 1000})
         self.dfs("expire", "logs", "--after", "1ms")
         self.until(lambda: self.dfs("ls", "logs") == "logs/empty/\n", "the expiry")
-        self.assertIn("no file", self.dfs("expire", "logs", "--never"))
+        self.assertIn("no file", self.dfs("expire", "logs", "--off"))
         self.dfs("rmdir", "logs/empty")
         self.dfs("ls", "logs", code=3)

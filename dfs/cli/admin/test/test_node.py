@@ -57,7 +57,7 @@ class WordTests(SynchronousTestCase):
         self.assertEqual((options.command, options.action, options.node), ("node", "drain", "chunk-3"))
         self.assertTrue(options.dry_run and options.json)
         self.assertEqual(parse(["node", "maintenance", "a", "--for", "10m"]).seconds, 600.0)
-        self.assertTrue(parse(["node", "maintenance", "a", "--end"]).end)
+        self.assertTrue(parse(["node", "maintenance", "a", "--off"]).end)
         self.assertTrue(parse(["node", "remove", "a", "--dry-run"]).dry_run)
         self.assertTrue(parse(["node", "remove", "a", "--discard-unknown"]).discard_unknown)
         self.assertEqual(parse(["node", "list"]).action, "list")

@@ -165,7 +165,7 @@ class SafetyTests(BrowserCase):
         self.sees("dialog", "may be away")
         self.press("Away for an hour")
         self.sees("h1", "is in maintenance.")
-        self.dfs("node", "maintenance", "m1-4", "--end")
+        self.dfs("node", "maintenance", "m1-4", "--off")
 
         self.unplug(*self.disks("4"))
         detail, shown = self.page.locator(".verdict > p"), []
