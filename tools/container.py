@@ -39,6 +39,15 @@ EARLIER_CLUSTER = """\
 {disk} holds a cluster, and this command would start a new, empty one. Leave the command out, or move the
 files as `docker run --rm THIS-IMAGE dfs manual containers` shows.
 If they are not needed, remove the container and that volume."""
+LOCAL_CLUSTER = "dfs-cluster/cluster.toml"  # the image of 0.2.0 kept its files in such a cluster
+COPY_OUT = "dfs cluster up --no-gateway && dfs sync dfs: /files; dfs cluster down"
+OPEN_LOCAL_CLUSTER = """\
+this volume holds a cluster of dfs 0.2.0, which `dfs serve` cannot run. Nothing was changed. To move the files:
+  1. Stop this container. Make a folder for them: mkdir files && sudo chown {owner} files
+  2. docker run --rm --user {owner} -v THIS-VOLUME:{home} -v "$PWD/files:/files" THIS-IMAGE \\
+         sh -c '{copy_out}'
+  3. Start this image with a new volume, and store the files there with `dfs sync files dfs:`.
+Keep this volume until you have checked the files. Add the users again, because they are not copied."""
 Owner = tuple[int, int]
 
 
@@ -80,6 +89,13 @@ def choose_owner(folders: Sequence[Path], default: Owner) -> Owner:
 def refuse(message: str, code: int = 2) -> NoReturn:
     print(f"dfs: {message}", file=sys.stderr)
     sys.exit(code)
+
+
+def refuse_local_cluster() -> None:
+    """Say how to get the files out of a volume of 0.2.0, if this is one.  A new cluster beside it would hide them."""
+    if os.path.exists(LOCAL_CLUSTER):
+        user, group = owner_of(Path(LOCAL_CLUSTER))
+        refuse(OPEN_LOCAL_CLUSTER.format(owner=f"{user}:{group}", home=HOME, copy_out=COPY_OUT))
 
 
 def has_disk(folder: str) -> bool:
@@ -197,6 +213,8 @@ def argv_of(program: str, argv: list[str]) -> list[str]:
         return from_minio(argv[1:])
     if program == "minio":
         refuse("this image takes only `minio server`; see `dfs --help` for the rest")
+    if argv[:2] == ["cluster", "run"]:  # the command of that volume's image, which a compose file may repeat
+        refuse_local_cluster()
     if program == "dfs" or argv[:1] in (["serve"], ["--version"]):
         return argv
     if argv and not argv[0].startswith("-"):
@@ -205,8 +223,7 @@ def argv_of(program: str, argv: list[str]) -> list[str]:
             os.execvp(argv[0], argv)
         except OSError as error:
             refuse(f"cannot run {argv[0]}: {error.strerror}", 127)
-    if os.path.exists("dfs-cluster/cluster.toml"):  # a volume of the first image goes on as that
-        return ["cluster", "run", "--gateway", os.environ.get("DFS_GATEWAY") or "0.0.0.0:9000", *argv]
+    refuse_local_cluster()
     return ["serve", *argv]
 
 
@@ -214,22 +231,19 @@ def read_command(argv: list[str]) -> tuple[list[str], list[Path], str]:
     """Parse the arguments of `dfs`.  Returns the arguments to run and, if they start a server, its folders and the
     address of its gateway.
     """
-    if {"serve", "cluster"}.isdisjoint(argv[:1]) or not {"-h", "--help"}.isdisjoint(argv):
+    if argv[:1] != ["serve"] or not {"-h", "--help"}.isdisjoint(argv):
         return argv, [], ""
     from dfs.cli.errors import UsageError
     from dfs.cli.parse import parse
     from dfs.serve.volumes import BITNAMI
 
-    if argv[:2] == ["cluster", "run"]:
+    adopt_variables()
+    for is_named in (True, False):
         with suppress(UsageError):  # the real command prints it
-            options = parse(argv)
-            return argv, [Path(options.dir or "dfs-cluster").absolute()], str(options.gateway or "9000")
-    if argv[0] == "serve":
-        adopt_variables()
-    for is_named in (True, False) if argv[0] == "serve" else ():
-        with suppress(UsageError):
             options = parse(tried := argv if is_named else ["serve", *unnamed_disks(), *argv[1:]])
             refuse_minio_data(options.names)
+            if not any(map(has_disk, options.names)):
+                refuse_local_cluster()
             if not is_named:
                 ask_for_buckets(options.names)
             if options.names == [disk_in(BITNAMI)] and not options.console:

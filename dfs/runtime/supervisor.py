@@ -1,4 +1,4 @@
-"""Keeps servers running, for `dfs serve` and `dfs cluster run`."""
+"""Keeps servers running, for `dfs serve`."""
 
 from __future__ import annotations
 

@@ -8,7 +8,6 @@ from ipaddress import IPv4Address
 
 from dfs.cli import flags
 from dfs.cli.cluster.change import add_node, remove_node
-from dfs.cli.cluster.foreground import run
 from dfs.cli.cluster.lifecycle import down, kill_node, logs, restart_node, status, up
 from dfs.cli.command import Action, Command, Parser
 
@@ -69,7 +68,6 @@ CLUSTER = (
         "Start a local cluster, or those of its servers that are stopped.",
         Command(up, _up_flags, if_interrupted=STILL_RUNNING),
     ),
-    Action("run", "Run a local cluster in the foreground, and restart servers that crash.", Command(run, _up_flags)),
     Action("down", "Stop all its servers.", Command(down)),
     Action("status", "Show its processes and its status.", Command(status)),
     Action(

@@ -7,7 +7,7 @@ import os
 import shlex
 import subprocess
 import sys
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -165,21 +165,9 @@ def save_logins(layout: Layout) -> None:
 
 
 async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """`dfs cluster up`: start the servers that do not run, and wait until the cluster serves."""
-    return await start_all(options, runtime, say, must_be_whole=True)
+    """`dfs cluster up`: start the servers that do not run, and wait until the cluster serves.
 
-
-async def start_all(
-    options: argparse.Namespace,
-    runtime: Runtime,
-    say: Say,
-    must_be_whole: bool,
-    before_gateway: Callable[[], Awaitable[None]] | None = None,
-) -> int:
-    """Start what does not run and wait until it serves. A server that cannot start keeps no other from starting.
-
-    :param must_be_whole: whether such a server makes the command fail in the end, or is only reported.
-    :param before_gateway: is called once the cluster serves.
+    A server that cannot start keeps no other from starting, but makes the command fail in the end.
     """
     folder = cluster_folder(options)
     with alone(folder):
@@ -200,13 +188,11 @@ async def start_all(
         document = await wait_serving(runtime, layout, {node.name for node in layout.nodes}, failures)
         layouts.write(layout)  # with settings that are known to work
 
-        if before_gateway is not None:
-            await before_gateway()
         with_gateway = document.get("protected") and not options.no_gateway
         if with_gateway:
             layout = await runtime.threads.run(start_gateway, layout, options.gateway, runtime)
 
-    report_failures(list(failures.values()), must_be_whole)
+    report_failures(list(failures.values()))
     if options.open and document["protected"]:
         print("dfs: --open counts for a new cluster; `dfs protect off` opens this one", file=sys.stderr)
     url = layout.url if with_gateway else None
@@ -214,7 +200,7 @@ async def start_all(
         print_json({"dir": layout.folder, "started": [node.name for node in missing], "gateway": url, **document})
         return 0
 
-    meta, chunks = (sum(node.name not in failures for node in layout.of_kind(kind)) for kind in ("meta", "chunk"))
+    meta, chunks = (len(layout.of_kind(kind)) for kind in ("meta", "chunk"))
     what = f"{count(meta, 'metadata server')} and {count(chunks, 'chunk server')} run"
     say(what if missing else f"{what} already")
     say(f"leader {document['leader']}; folder {layout.folder}")
@@ -235,11 +221,11 @@ def check_majority(layout: Layout, failures: Mapping[str, CommandFailed]) -> Non
         raise failures[failed[0]]
 
 
-def report_failures(failures: list[CommandFailed], is_fatal: bool) -> None:
-    """Print why servers did not start. If that is fatal, the first reason is raised instead."""
-    for failure in failures[1:] if is_fatal else failures:
+def report_failures(failures: list[CommandFailed]) -> None:
+    """Raise the reason why the first server did not start, if there is one, and print those of the others."""
+    for failure in failures[1:]:
         print(f"dfs: {failure.message}; {failure.hint}", file=sys.stderr)
-    if failures and is_fatal:
+    if failures:
         raise CommandFailed(failures[0].message, f"{failures[0].hint}. The other servers run", failures[0].exit_code)
 
 

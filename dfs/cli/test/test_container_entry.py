@@ -98,6 +98,25 @@ class EntryTests(SynchronousTestCase):
         (self.home / "volume" / "disk.json").touch()
         self.assertEqual(self.server(), ["serve", f"{self.home}/volume"])
 
+    def test_volume_of_0_2_0(self):
+        """No command starts an empty cluster beside it.  The advised commands, and a disk that exists, are run."""
+
+        def start(line):
+            return self.entry["read_command"](self.entry["argv_of"]("entry", line.split()))[0]
+
+        (self.home / "dfs-cluster").mkdir()
+        (self.home / "dfs-cluster" / "cluster.toml").touch()
+        for line in "", "--gateway 9000", "dfs serve data", "serve", "serve new", "minio server new", "dfs cluster run":
+            self.patch(sys, "stderr", io.StringIO())
+            self.assertEqual(self.assertRaises(SystemExit, start, line).code, 2, line)
+            self.assertIn("dfs cluster up", sys.stderr.getvalue(), line)
+        self.assertEqual(os.listdir(self.home), ["dfs-cluster"])
+
+        self.assertEqual(start("dfs cluster up"), ["cluster", "up"])
+        (self.home / "new").mkdir()
+        (self.home / "new" / "disk.json").touch()
+        self.assertEqual(start("serve new"), ["serve", "new"])
+
     def test_exports_name_no_file(self):
         """They are for a shell outside, where a bundle that is missing fails every request."""
         exports = Endpoint("https://s3.test", "/authority.pem", "/bundle.pem").exports()

@@ -1,27 +1,22 @@
 """What a web application's setup needs from the command and the container, on real processes."""
 
-from pathlib import Path
-from random import Random
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
-from dfs.cli.cluster.config import free_ports
 from dfs.gateway.test.clients import boto_client
 from dfs.gateway.test.simulated import outcome
-from dfs.test.functional.cluster import RealClusterCase
-from dfs.test.functional.served import is_ready
+from dfs.test.functional.served import ServeCase, is_ready
 
 FIRST = {"DFS_ACCESS_KEY": "first-key", "DFS_SECRET_KEY": "first secret", "DFS_BUCKETS": "box:public, backups"}
 
 
-class WebApplicationTests(RealClusterCase):
+class WebApplicationTests(ServeCase):
     def start(self, **changes):
         self.environment |= FIRST | changes
-        process = self.begin("cluster", "run", "-m", "1", "-s", "3", "--gateway", self.url.removeprefix("http://"))
+        process = self.serve(1, self.disks("disk"))
         s3 = boto_client(self.url, (self.environment["DFS_ACCESS_KEY"], self.environment["DFS_SECRET_KEY"]))
-        self.until(lambda: is_ready("127.0.0.1", int(self.url.rpartition(":")[2])), "the first 200")
+        self.until(lambda: is_ready(self.address(1), 9000), "the first 200")
         self.assertEqual(outcome(s3.head_bucket, Bucket=self.environment["DFS_BUCKETS"].split()[-1]), "")
-        self.assertIn(b"3 chunk servers run", process.stdout.readline())
         return process, s3
 
     def fetch(self, path):
@@ -34,11 +29,12 @@ class WebApplicationTests(RealClusterCase):
 
     def test_setup(self):
         """The environment gives a first key and buckets; the commands choose keys and make prefixes public."""
-        self.url = f"http://127.0.0.1:{free_ports(1, Random())[0]}"
-        self.environment |= FIRST | {"DFS_BUCKETS": "Box"}
-        self.assertIn("DFS_BUCKETS: 'Box'", self.dfs("cluster", "run", code=2))
+        self.url = f"http://{self.address(1)}:9000"
+        self.environment |= FIRST | {"DFS_BUCKETS": "Box", "DFS_REPLICATION": "1"}
+        self.assertIn(
+            "DFS_BUCKETS: 'Box'", self.dfs("serve", *self.disks("disk"), "--address", self.address(1), code=2)
+        )
         process, s3 = self.start()
-        self.assertNotIn("first secret", Path(self.dir, "cluster.toml").read_text())
         for bucket in ("box", "backups"):
             s3.put_object(Bucket=bucket, Key="a/k", Body=b"text")
         self.assertEqual([self.fetch(path) for path in ("/box/a/k", "/backups/a/k")], [b"text", 403])
@@ -59,10 +55,8 @@ class WebApplicationTests(RealClusterCase):
         self.dfs("user", "revoke", "app", "--key", "app")
         self.assertIn(outcome(app.list_objects), ("AccessDenied", "InvalidAccessKeyId"))
 
-        process.terminate()
-        self.ends(process)
+        self.assertEqual(process.stop(), 0)
         many = " ".join(f"more-{number}" for number in range(200))
         process, _ = self.start(DFS_SECRET_KEY="second secret", DFS_BUCKETS=many)
         self.assertEqual(outcome(s3.list_objects), "SignatureDoesNotMatch")
-        process.terminate()
-        self.ends(process)
+        self.assertEqual(process.stop(), 0)
