@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from dfs.cli.errors import CommandFailed
-from dfs.codec.text import text_of
+from dfs.codec.text import NotText, text_of
 from dfs.runtime import local_cluster
 from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import SettingError
@@ -43,6 +43,8 @@ def settings_of(options: argparse.Namespace) -> Settings:
         try:
             with open(options.config, "rb") as file:
                 text = text_of(file.read(), has_notes=True)
+        except NotText as error:
+            raise SettingError(f"cannot read {options.config}: {error}") from None
         except OSError as error:
             raise CommandFailed(f"cannot read {options.config}: {error.strerror}") from error
     flags = {setting.name: flag(options, setting) for setting in SHARED}

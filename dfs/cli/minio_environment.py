@@ -16,7 +16,7 @@ from dfs.cli.output import printable
 from dfs.client.admin.notify import check_target
 from dfs.client.errors import BadRequest
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
-from dfs.codec.text import UNREADABLE, pasted, text_of
+from dfs.codec.text import UNREADABLE, NotText, pasted, text_of
 from dfs.protocol.messages import NotifyTarget, Right
 
 USER = "MINIO_ROOT_USER"
@@ -78,6 +78,8 @@ def _read_env_file(path: str) -> dict[str, str] | None:
         text = text_of(content, has_notes=True)
     except FileNotFoundError:
         return None
+    except NotText as error:
+        raise UsageError(f"cannot read {ENV_FILE}: {error}", "") from None
     except OSError as error:
         raise UsageError(f"cannot read {ENV_FILE}: {error.strerror}", "name a file that this user may read") from None
 

@@ -15,7 +15,7 @@ from attrs import evolve
 from twisted.internet.abstract import isIPAddress
 
 from dfs.client.errors import LocalFileError
-from dfs.codec.text import text_of
+from dfs.codec.text import NotText, text_of
 from dfs.protocol.messages import Status
 from dfs.protocol.security.logins import Login as Login
 from dfs.runtime.disk_names import disk_of
@@ -139,6 +139,8 @@ def read(path: str) -> Login | None:
         return None
     except OSError as error:
         raise SettingError(f"cannot read {path}: {error.strerror}") from error
+    except NotText as error:
+        raise SettingError(f"cannot read {path}: {error}") from None
     except ValueError:
         raise SettingError(f"{path} holds no login: delete it, and run `dfs login` again") from None
 

@@ -6,8 +6,9 @@ calls :func:`text_of`, and has a row in ``dfs/cli/test/test_saved_forms.py``.
 
 from __future__ import annotations
 
-import codecs
 from typing import BinaryIO
+
+import webencodings
 
 UNREADABLE = "\ufffd"
 """Stands for bytes that are not UTF-8, in a text that may have notes."""
@@ -15,24 +16,24 @@ UNREADABLE = "\ufffd"
 MAX_LINE = 64 << 10  # bytes that are read in search of one line
 
 
+class NotText(UnicodeError):
+    """A file has zero bytes, so it is damaged, or in UTF-32, or in UTF-16 without a byte-order mark."""
+
+    def __init__(self) -> None:
+        super().__init__("it has zero bytes, so it is not plain text: save it as UTF-8")
+
+
 def text_of(content: bytes, *, has_notes: bool = False) -> str:
-    """Decode a file, however an editor saved it: as UTF-8 or UTF-16, with a byte-order mark or without, and with the
-    line ends of any system.  Lines end in LF in the result.  Raises UnicodeDecodeError.
+    """Decode a file, however an editor saved it: as UTF-8, or as UTF-16 with a byte-order mark, and with the line ends
+    of any system.  Lines end in LF in the result.  Raises NotText or UnicodeDecodeError.
 
     :param has_notes: the file may have notes, and those may be in an older encoding such as Latin-1.  Such bytes then
-        become UNREADABLE and raise nothing.  The caller must refuse a value that holds UNREADABLE.
+        become UNREADABLE, and only NotText is raised.  The caller must refuse a value that holds UNREADABLE.
     """
-    text = content.decode(_encoding_of(content), "replace" if has_notes else "strict")
+    text: str = webencodings.decode(content, "utf-8", "replace" if has_notes else "strict")[0]
+    if "\0" in text:
+        raise NotText
     return text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
-
-
-def _encoding_of(content: bytes) -> str:
-    """Tell the encoding by the byte-order mark, or else by the zero byte that UTF-16 gives a first ASCII letter."""
-    if content.startswith((codecs.BOM_UTF16_BE, b"\0")):
-        return "utf-16-be"
-    if content.startswith(codecs.BOM_UTF16_LE) or content[1:2] == b"\0":
-        return "utf-16-le"
-    return "utf-8"
 
 
 def without_notes(text: str) -> str:
@@ -43,14 +44,15 @@ def without_notes(text: str) -> str:
 
 def read_line(stream: BinaryIO, *, has_notes: bool = False) -> str:
     """Read the first line that is not empty, without the spaces around it.  Returns "" if there is none.  It does not
-    wait for the end of the stream, which may be a terminal.  Blocks; raises UnicodeDecodeError.
+    wait for the end of the stream, which may be a terminal.  Blocks; raises as :func:`text_of` does.
 
     :param has_notes: as for :func:`text_of`.  Lines that begin with ``#`` are passed over too.
     """
     content = b""
     while len(content) < MAX_LINE and (piece := stream.readline(MAX_LINE - len(content))):
         content += piece
-        if len(content) % 2 and _encoding_of(content) != "utf-8":
+        _, encoding = webencodings.decode(content, "utf-8")
+        if len(content) % 2 and encoding.name != "utf-8":
             content += stream.read(1)  # the second byte of the line's end
         text = text_of(content, has_notes=has_notes)
         if text := without_notes(text) if has_notes else text.strip():

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from attrs import field, frozen
 
-from dfs.codec.text import text_of, without_notes
+from dfs.codec.text import NotText, text_of, without_notes
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 
@@ -94,7 +94,10 @@ class DiskKeys:
             ) from None
         except DiskError as error:
             raise WrongKey(f"the disk key file {path} cannot be read: {error.reason}") from error
-        lines = without_notes(text_of(content, has_notes=True)).split()
+        try:
+            lines = without_notes(text_of(content, has_notes=True)).split()
+        except NotText as error:
+            raise WrongKey(f"{path} is not a disk key file: {error}") from None
         are_keys = all(re.fullmatch("[0-9a-fA-F]{64}", line) for line in lines)
         if not are_keys or not 1 <= len(lines) <= MAX_KEYS or len(content) > MAX_FILE:
             raise WrongKey(f"{path} is not a disk key file: it needs 1 to {MAX_KEYS} lines of 64 hexadecimal digits")

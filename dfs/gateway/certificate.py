@@ -25,7 +25,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from dfs.codec.text import text_of
+from dfs.codec.text import NotText, text_of
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
@@ -224,6 +224,8 @@ def _read(path: str) -> bytes:
     try:
         with open(path, "rb") as file:
             return text_of(file.read(), has_notes=True).encode()
+    except NotText as error:
+        raise SettingError(f"cannot read {path}: {error}") from None
     except OSError as error:
         raise SettingError(f"cannot read {path}: {error.strerror}") from None
 

@@ -17,7 +17,6 @@ Beside them::
     before_images  the former values that such a view saves
     stream         the bytes of a snapshot
     state_hash     a running hash of all records
-    sorted_keys    the order of keys in RAM
     binding        finds the Python module of Berkeley DB
     page_check     pages that escape Berkeley DB's checksums
 """

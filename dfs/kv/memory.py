@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Generator
 from itertools import islice
 
+from sortedcontainers import SortedList
 from zope.interface import implementer
 
 from dfs.disk.errors import DiskError
@@ -20,7 +21,6 @@ from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import Batch, IKeyValueStore
 from dfs.kv.snapshot import Pair, SnapshotSlot, StoreSnapshot
-from dfs.kv.sorted_keys import SortedKeys
 
 
 @implementer(IKeyValueStore)
@@ -44,7 +44,7 @@ class MemoryStore:
                 self._load(self._file)
             except (DiskError, StoreCorrupt) as error:
                 raise self._guard.fail(error) from error
-        self._keys = SortedKeys(self._values)
+        self._keys = SortedList(self._values)
 
     def _load(self, file: BatchFile) -> None:
         places: dict[bytes, tuple[int, int]] = {}
@@ -64,7 +64,8 @@ class MemoryStore:
     def scan(self, start: bytes, end: bytes | None = None, limit: int = 1000, reverse: bool = False) -> list[Pair]:
         self._guard.check()
         values = self._values
-        return [(key, values[key]) for key in islice(self._keys.walk(start, end, reverse), max(limit, 0))]
+        keys = self._keys.irange(start, end, inclusive=(True, False), reverse=reverse)
+        return [(key, values[key]) for key in islice(keys, max(limit, 0))]
 
     def apply(self, batch: Batch) -> None:
         self._guard.check()
@@ -95,7 +96,7 @@ class MemoryStore:
     def _compact(self, file: BatchFile) -> None:
         try:
             if file.wants_compaction():
-                for _place in file.rewrite((key, self._values[key]) for key in self._keys.walk(b"")):
+                for _place in file.rewrite((key, self._values[key]) for key in self._keys):
                     pass
         except DiskError as error:
             raise self._guard.fail(error) from error
@@ -113,7 +114,7 @@ class MemoryStore:
         return self._slot.open(self._walk, self._values.get, self._guard.check)
 
     def _walk(self, start: bytes) -> Generator[Pair, None, None]:
-        for key in self._keys.walk(start):
+        for key in self._keys.irange(start):
             yield key, self._values[key]
 
     def count(self) -> int:

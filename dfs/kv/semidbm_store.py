@@ -22,6 +22,7 @@ from itertools import islice
 from semidbm.db import _Renamer, _SemiDBM
 from semidbm.exceptions import DBMError
 from semidbm.loaders import DBMLoader
+from sortedcontainers import SortedList
 from zope.interface import implementer
 
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
@@ -31,7 +32,6 @@ from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import Batch, IKeyValueStore
 from dfs.kv.snapshot import Pair, SnapshotSlot, StoreSnapshot
-from dfs.kv.sorted_keys import SortedKeys
 
 
 class _BatchLoader(DBMLoader):  # type: ignore[misc]  # semidbm has no types
@@ -102,7 +102,7 @@ class SemidbmStore:
             raise self._guard.fail(StoreCorrupt(f"{folder}/data: {error!r}")) from error
         except (DiskError, StoreCorrupt, OSError) as error:
             raise self._guard.fail(error) from error
-        self._keys = SortedKeys(self._db)
+        self._keys = SortedList(self._db)
         self._file.live = sum(change_cost(len(key), length) for key, (_, length) in self._db._index.items())
 
     def get(self, key: bytes) -> bytes | None:
@@ -126,7 +126,8 @@ class SemidbmStore:
 
     def scan(self, start: bytes, end: bytes | None = None, limit: int = 1000, reverse: bool = False) -> list[Pair]:
         self._guard.check()
-        return [(key, self._read(key)) for key in islice(self._keys.walk(start, end, reverse), max(limit, 0))]
+        keys = self._keys.irange(start, end, inclusive=(True, False), reverse=reverse)
+        return [(key, self._read(key)) for key in islice(keys, max(limit, 0))]
 
     def apply(self, batch: Batch) -> None:
         self._guard.check()
@@ -172,7 +173,7 @@ class SemidbmStore:
         return self._slot.open(self._walk, self._get, self._guard.check)
 
     def _walk(self, start: bytes) -> Generator[Pair, None, None]:
-        for key in self._keys.walk(start):
+        for key in self._keys.irange(start):
             yield key, self._read(key)
 
     def count(self) -> int:

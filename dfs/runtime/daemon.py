@@ -20,7 +20,7 @@ from twisted.internet.error import ReactorNotRunning
 from twisted.logger import Logger
 from twisted.python import usage
 
-from dfs.codec.text import text_of
+from dfs.codec.text import NotText, text_of
 from dfs.runtime.errors import CommandFailed, SettingError
 from dfs.runtime.hangup import handle_hangup
 from dfs.runtime.logging import choose_log
@@ -161,7 +161,7 @@ class DaemonOptions(usage.Options):
             try:
                 with open(path, "rb") as file:
                     text = text_of(file.read(), has_notes=True)
-            except OSError as error:
+            except (OSError, NotText) as error:
                 raise SettingError(f"--config {path} cannot be read: {error}") from None
         return resolve(SHARED, self, environment, text, path or "")
 

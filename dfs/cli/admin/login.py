@@ -22,7 +22,7 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable, show_time
 from dfs.client import logins
 from dfs.client.logins import Login
-from dfs.codec.text import text_of, without_notes
+from dfs.codec.text import NotText, text_of, without_notes
 from dfs.protocol.rights.statements import as_permits
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import gateway_url
@@ -46,13 +46,18 @@ def new_login(options: argparse.Namespace) -> Login | None:
         if sys.stdin.isatty():
             return Login.parse(getpass.getpass("paste the login (it is not shown): "))
         return Login.parse(text_of(sys.stdin.buffer.read(logins.MAX_LENGTH), has_notes=True))
+    except NotText as error:
+        raise UsageError(f"cannot read the login on stdin: {error}", "") from None
     except (ValueError, EOFError):
         hint = "give the whole line that `dfs user add` printed; it begins with login1:"
         raise UsageError("this is not a valid login", hint) from None
 
 
 def _is_login_on_stdin() -> bool:
-    first_line = without_notes(text_of(peek_stdin(), has_notes=True)).partition("\n")[0]
+    try:
+        first_line = without_notes(text_of(peek_stdin(), has_notes=True)).partition("\n")[0]
+    except NotText as error:
+        raise UsageError(f"cannot read the login on stdin: {error}", "") from None
     return "login1:" in first_line
 
 

@@ -96,7 +96,7 @@ def _text_of(path: str | None, has_notes: bool = False) -> str:
             content = file.read(MAX_AUTHORITY + 1)
         text = text_of(content, has_notes=has_notes).strip()
     except (OSError, UnicodeError) as error:
-        raise UsageError(f"cannot read {path}: {getattr(error, 'strerror', 'it is not text')}", "") from None
+        raise UsageError(f"cannot read {path}: {getattr(error, 'strerror', 'it is not UTF-8')}", "") from None
     if not text or len(content) > MAX_AUTHORITY:
         raise UsageError(f"{path} is empty, or longer than {MAX_AUTHORITY >> 10} KiB", "check the file")
     return text

@@ -219,7 +219,9 @@ def read_secret_key() -> str:
         if sys.stdin.isatty():
             return pasted(getpass.getpass("secret key (it is not shown): "))
         return pasted(text_of(sys.stdin.buffer.read(MAX_INPUT)))
-    except (UnicodeError, EOFError):
+    except UnicodeError:
+        raise UsageError("the secret key is not UTF-8", "save it as that") from None
+    except EOFError:
         raise UsageError("no secret key was read", "give it on stdin, with < FILE") from None
 
 

@@ -23,7 +23,7 @@ from dfs.client.events.documents import s3_record
 from dfs.client.events.sender import FIRST_BACKOFF, MAX_BACKOFF
 from dfs.client.folders import under
 from dfs.client.watch import FileEvent, batches
-from dfs.codec.text import read_line
+from dfs.codec.text import NotText, read_line
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.gateway.notify.delivery import Webhook
@@ -158,7 +158,10 @@ def _check(options: argparse.Namespace) -> None:
 
 def _read_address(options: argparse.Namespace) -> None:
     if options.webhook == "-":
-        options.webhook = read_line(sys.stdin.buffer, has_notes=True)
+        try:
+            options.webhook = read_line(sys.stdin.buffer, has_notes=True)
+        except NotText as error:
+            raise UsageError(f"cannot read the address on stdin: {error}", "") from None
     if options.webhook is not None:
         try:
             url = urlsplit(options.webhook)

@@ -7,7 +7,7 @@ from functools import partial
 
 from dfs.cli.errors import CommandFailed
 from dfs.client.errors import BadRequest
-from dfs.codec.text import text_of
+from dfs.codec.text import NotText, text_of
 from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey
 from dfs.runtime.interfaces import Runtime
 
@@ -19,6 +19,8 @@ def read_key(path: str) -> BackupKey:
     try:
         with open(path, "rb") as file:
             return BackupKey.parse(text_of(file.read(MAX_KEY_FILE), has_notes=True))
+    except NotText as error:
+        raise CommandFailed(f"cannot read {path}: {error}", "", 2) from None
     except OSError as error:
         raise CommandFailed(f"cannot read {path}: {error.strerror}", "name the file with the backup key", 2) from None
     except BadRequest as error:

@@ -30,7 +30,7 @@ from dfs.cli.serve.memory_limit import disk_key_warning, gateway_memory, index_m
 from dfs.cli.serve.unit import DISK, Change, Unit
 from dfs.cli.sigterm import expect_sigterm
 from dfs.cli.sudo import become_service_user
-from dfs.codec.text import pasted, read_line
+from dfs.codec.text import NotText, pasted, read_line
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
 from dfs.protocol.connecting import floor
@@ -412,7 +412,11 @@ def _check(options: argparse.Namespace) -> None:
 
 def read_invitation() -> str:
     """Read the line of `dfs invite` from stdin.  Blocks; raises CommandFailed."""
-    if not (line := read_line(sys.stdin.buffer, has_notes=True)):
+    try:
+        line = read_line(sys.stdin.buffer, has_notes=True)
+    except NotText as error:
+        raise CommandFailed(f"cannot read the invitation on stdin: {error}", "", 2) from None
+    if not line:
         raise CommandFailed("there is no invitation on stdin", NO_INVITATION, 2)
     return line
 

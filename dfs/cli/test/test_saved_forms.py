@@ -32,6 +32,7 @@ from dfs.codec.text import read_line
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.real import RealDisk
 from dfs.gateway import certificate
+from dfs.protocol.errors import Forbidden
 from dfs.protocol.messages.machines import INVITED
 from dfs.protocol.security import authority
 from dfs.protocol.security.backup_keys import BackupKey
@@ -57,7 +58,7 @@ def saved(text: str, has_notes: bool) -> dict[str, bytes]:
     note = NOTE if has_notes else ""
     edited = f"{note}\n{text}\n\n{note}".replace("\n", " \t\n")
 
-    encodings = [(name, mark) for name in ("utf-8", "utf-16-le", "utf-16-be") for mark in ("", "\ufeff")]
+    encodings = [("utf-8", ""), *((name, "\ufeff") for name in ("utf-8", "utf-16-le", "utf-16-be"))]
     encodings += [("latin-1", "")] if has_notes else []
     for encoding, mark in encodings:
         forms[f"{mark!r}, {encoding}"] = f"{mark}{text}\r\n".encode(encoding)
@@ -204,6 +205,14 @@ class SavedFormTests(SynchronousTestCase):
                     wrong.setdefault(name, (form, found))
         self.assertEqual(wrong, {})
 
+    def test_forms_with_zero_bytes(self):
+        """Each reader refuses UTF-32, and UTF-16 without a mark, by an error of its own that asks for UTF-8."""
+        refusals = CommandFailed, UsageError, SettingError, WrongKey, Forbidden
+        for name, reader in readers().items():
+            for encoding in ("utf-16-le", "utf-16-be", "utf-32"):
+                error = self.assertRaises(refusals, self.read, name, f"{reader.text}\n".encode(encoding))
+                self.assertIn("UTF-8", f"{error} {getattr(error, 'hint', '')}", (name, encoding))
+
     def test_every_reader(self):
         """Each module that decodes such a file has a row here.  None lets Python decode stdin, but for a yes or no."""
         decoding = set()
@@ -258,5 +267,5 @@ class SavedFormTests(SynchronousTestCase):
     def test_line_does_not_wait(self):
         """Nothing is read behind the line, because a terminal or a pipe may stay open."""
         for encoding in ("utf-8", "utf-16-le", "utf-16-be"):
-            stream = io.BytesIO("\r\nfirst\r\nsecond".encode(encoding))
+            stream = io.BytesIO("\ufeff\r\nfirst\r\nsecond".encode(encoding))
             self.assertEqual((read_line(stream), stream.read()), ("first", "second".encode(encoding)))

@@ -200,11 +200,10 @@ class DiskKeysTests(SynchronousTestCase):
         self.assertEqual(DiskKeys.read(disk, "/key"), self.keys)
 
     def test_file_saved_by_an_editor(self):
-        """The longest file is read with spaces and CRLF, as UTF-8 or UTF-16, with a byte-order mark or without."""
+        """The longest file is read with spaces and CRLF, as UTF-8, or as UTF-16 with a byte-order mark."""
         disk, keys = SimulatedDisk(), DiskKeys("/key", tuple(bytes([number]) * 32 for number in range(16)))
         file = disk.open("/key", create=True)
-        for encoding in ("utf-8", "utf-16-le", "utf-16-be"):
-            for mark in ("", "\ufeff"):
-                file.truncate(0)
-                file.pwrite([(mark + keys.text().decode().replace("\n", "    \r\n")).encode(encoding)], 0)
-                self.assertEqual(DiskKeys.read(disk, "/key"), keys)
+        for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+            file.truncate(0)
+            file.pwrite([keys.text().decode().replace("\n", "    \r\n").encode(encoding)], 0)
+            self.assertEqual(DiskKeys.read(disk, "/key"), keys)

@@ -117,7 +117,7 @@ class ResolveTests(SynchronousTestCase):
     def test_any_editor(self) -> None:
         """A file reads the same with a byte-order mark, in UTF-16, and with the line ends of Windows."""
         text = "replication = 2\r\nlease = 5  # \u00fc\r\n"
-        for coding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"):
+        for coding in ("utf-8", "utf-8-sig", "utf-16"):
             found = resolve(SHARED, file_text=text_of(text.encode(coding)))
             self.assertEqual((found[options.REPLICATION], found[options.LEASE]), (2, 5.0), coding)
         self.assertEqual(text_of(b""), "")

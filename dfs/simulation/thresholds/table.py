@@ -146,7 +146,7 @@ GROUPS = (
         chance=0.15,
         needs=Needs.SERVE | Needs.ONE_HISTORY,
     ),
-    Group("tables of many blocks", {"kv.sorted_keys.BLOCK_KEYS": (2, 8), "kv.stream.BLOCK_BYTES": (KIB, 4 * KIB)}),
+    Group("tables of many blocks", {"kv.stream.BLOCK_BYTES": (KIB, 4 * KIB)}),
     Group("tables whose file is compacted", {"kv.batch_file.COMPACT_AT": (0, 4 * KIB)}),
     Group(
         "snapshots of tables that change much",
