@@ -1,8 +1,7 @@
-"""Set up .venv for this clone: `make setup`.  Needs Python 3.11 or newer and nothing else, asks nothing.
+"""Set up .venv for this clone: `make setup`.  It needs Python 3.11 or newer with venv, and asks nothing.
 
-Neither pip, ensurepip nor python3-venv need be there: the environment is made without pip, and pip's
-own wheel is fetched from the configured index.  Berkeley DB is optional: its headers are installed where
-that works without a question, otherwise semidbm serves.  DFS_SETUP_APT=no leaves the system's packages alone.
+Berkeley DB is optional: its headers are installed where that works without a question, otherwise semidbm serves.
+DFS_SETUP_APT=no leaves the system's packages alone.
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ import shutil
 import subprocess
 import sys
 import sysconfig
-import tempfile
 from pathlib import Path
 
 import pipconf
@@ -73,37 +71,14 @@ def fingerprint() -> str:
 
 
 def make_environment() -> None:
-    if run([str(PYTHON), "-c", f"import sys; sys.exit(sys.prefix != {str(VENV)!r})"], 60):
+    if run([str(PYTHON), "-c", f"import pip, sys; sys.exit(sys.prefix != {str(VENV)!r})"], 60):
         return
     if VENV.exists():
         say("the old .venv does not run here and is replaced")
         shutil.rmtree(VENV)
     say(f"making .venv with Python {sys.version.split()[0]}")
-    if not run([sys.executable, "-m", "venv", "--without-pip", str(VENV)], 120):
-        raise give_up("the environment cannot be made; on Debian and Ubuntu install the package python3 in full.")
-
-
-def make_pip() -> None:
-    """Make sure that the environment has pip: from ensurepip, or else from pip's own wheel."""
-    if run([str(PYTHON), "-m", "pip", "--version"], 60):
-        return
-    if run([str(PYTHON), "-m", "ensurepip"], 120):
-        return
-    say("fetching pip from the package index")
-    import pipwheel
-
-    with tempfile.TemporaryDirectory() as folder:
-        try:
-            wheel = pipwheel.download(Path(folder), dict(os.environ))
-        except (OSError, ValueError) as error:
-            if "CERTIFICATE_VERIFY_FAILED" not in str(error) or not apt_install("ca-certificates"):
-                raise give_up(
-                    f"pip could not be fetched ({error}). Check the network, or name an index with PIP_INDEX_URL, "
-                    "then run it again."
-                ) from error
-            wheel = pipwheel.download(Path(folder), dict(os.environ))
-        if not run([str(PYTHON), f"{wheel}/pip", "install", "--quiet", "--no-index", str(wheel)], PIP_TIMEOUT):
-            raise give_up("pip was fetched but does not install.")
+    if not run([sys.executable, "-m", "venv", str(VENV)], 120):
+        raise give_up("the environment cannot be made. On Debian and Ubuntu, install the package python3-venv.")
 
 
 def pip_install(*targets: str, python: Path = PYTHON) -> bool:
@@ -175,7 +150,6 @@ def main() -> None:
     LOG.parent.mkdir(exist_ok=True)
     LOG.write_text("", encoding="utf-8")
     make_environment()
-    make_pip()
     say("installing the project and the tools of its tests")
     if not install("--editable", ".[test]"):
         raise give_up(

@@ -1,4 +1,4 @@
-"""Reads pip's settings without pip, so that setup finds the package index before pip is installed.
+"""Reads pip's settings, so that uv installs from the same package index as pip.
 
 Order, later wins: the machine's files, the user's, the file of PIP_CONFIG_FILE, the
 PIP_* variables (pip's user guide, "Configuration").  Standard library only.
@@ -41,11 +41,3 @@ def settings(environ: dict[str, str]) -> dict[str, str]:
         if name.startswith("PIP_") and name != "PIP_CONFIG_FILE" and value:
             found[name[4:].lower().replace("_", "-")] = value
     return found
-
-
-def page_addresses(found: dict[str, str]) -> list[str]:
-    """The pages or folders that may list pip itself: find-links first, then each index's page of pip."""
-    indexes = []
-    if found.get("no-index", "").lower() not in ("1", "true", "yes", "on"):
-        indexes = [found.get("index-url") or DEFAULT_INDEX, *found.get("extra-index-url", "").split()]
-    return [*found.get("find-links", "").split(), *(index.rstrip("/") + "/pip/" for index in indexes)]
