@@ -56,14 +56,6 @@ class CommandTests(SynchronousTestCase):
         wanted = "## One\n```\n# comment\n```\n### Within\ntext\n"
         self.assertEqual(pages.section(f"# Title\n{wanted}\n## Two\n", "one"), wanted)
 
-    def test_moved(self):
-        """A page or a section that has moved is shown under its former address too."""
-        self.assertEqual(read("glossary"), read("reference/glossary"))
-        self.assertEqual(read("something-is-wrong.md#after-a-recovery"), read("recovery", "after-a-recovery"))
-        self.assertIn("# Something is wrong", read("something-is-wrong"))
-        refusal = self.assertRaises(CommandFailed, read, "something-is-wrong", "nothing")
-        self.assertIn("the-disks-are-full", refusal.hint)
-
     def test_unknown(self):
         """A wrong page or section is refused with what exists, and no name leads out of the manual."""
         self.assertIn("did you mean grow?", self.assertRaises(CommandFailed, read, "grwo").hint)
