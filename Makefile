@@ -4,7 +4,7 @@
 # The system's Python first: distributions optimise theirs, and it runs the tests quicker than one that pyenv built.
 # Debian's has ensurepip, which venv needs, only with the package python3-venv.
 PYTHON ?= $(shell for python in /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11; do \
-	$$python -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$python && break; done)
+	$$python -c 'import sys; from ensurepip import bootstrap; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$python && break; done)
 RUN := .venv/bin/python
 # Setup leaves byte code to the first import.
 unexport PYTHONDONTWRITEBYTECODE

@@ -37,8 +37,13 @@ class VolumeTests(ReleasedCase):
         self.assertEqual(set(self.pids().values()), {None})
 
         files = Path(self.folder, "files")
-        copied = {str(path.relative_to(files)): path.read_bytes() for path in files.rglob("*") if path.is_file()}
-        self.assertTrue(copied)
+        copied = set()
+        for path in files.rglob("*"):
+            if not path.is_dir():
+                content = os.readlink(path).encode() if path.is_symlink() else path.read_bytes()
+                copied.add(f"{hashlib.sha256(content).hexdigest()} {path.relative_to(files)}")
+
         self.dfs("cluster", "up")
-        digests = {f"{hashlib.sha256(content).hexdigest()} {name}" for name, content in copied.items()}
-        self.assertEqual(digests, set(self.python(DIGESTS, self.nodes()["meta-1"]["address"]).splitlines()))
+        stored = self.python(DIGESTS, self.nodes()["meta-1"]["address"]).splitlines()
+        self.assertEqual(copied, {line for line in stored if not line.endswith("/")})
+        self.assertTrue(copied)

@@ -1,10 +1,12 @@
 """What a web application's setup needs from the command and the container, on real processes."""
 
+import subprocess
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
 from dfs.gateway.test.clients import boto_client
 from dfs.gateway.test.simulated import outcome
+from dfs.test.functional.cluster import TIMEOUT
 from dfs.test.functional.served import ServeCase, is_ready
 
 FIRST = {"DFS_ACCESS_KEY": "first-key", "DFS_SECRET_KEY": "first secret", "DFS_BUCKETS": "box:public, backups"}
@@ -31,9 +33,10 @@ class WebApplicationTests(ServeCase):
         """The environment gives a first key and buckets; the commands choose keys and make prefixes public."""
         self.url = f"http://{self.address(1)}:9000"
         self.environment |= FIRST | {"DFS_BUCKETS": "Box", "DFS_REPLICATION": "1"}
-        self.assertIn(
-            "DFS_BUCKETS: 'Box'", self.dfs("serve", *self.disks("disk"), "--address", self.address(1), code=2)
-        )
+        words = [*self.dfs_program, "serve", *self.disks("disk"), "--address", self.address(1)]
+        refused = subprocess.run(words, env=self.environment, capture_output=True, text=True, timeout=TIMEOUT)
+        self.assertEqual(refused.returncode, 2)
+        self.assertIn("DFS_BUCKETS: 'Box'", refused.stderr)
         process, s3 = self.start()
         for bucket in ("box", "backups"):
             s3.put_object(Bucket=bucket, Key="a/k", Body=b"text")
