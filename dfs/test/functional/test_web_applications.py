@@ -13,7 +13,7 @@ FIRST = {"DFS_ACCESS_KEY": "first-key", "DFS_SECRET_KEY": "first secret", "DFS_B
 
 
 class WebApplicationTests(ServeCase):
-    def start(self, **changes):
+    def start_with(self, **changes):
         self.environment |= FIRST | changes
         process = self.serve(1, self.disks("disk"))
         s3 = boto_client(self.url, (self.environment["DFS_ACCESS_KEY"], self.environment["DFS_SECRET_KEY"]))
@@ -37,7 +37,7 @@ class WebApplicationTests(ServeCase):
         refused = subprocess.run(words, env=self.environment, capture_output=True, text=True, timeout=TIMEOUT)
         self.assertEqual(refused.returncode, 2)
         self.assertIn("DFS_BUCKETS: 'Box'", refused.stderr)
-        process, s3 = self.start()
+        process, s3 = self.start_with()
         for bucket in ("box", "backups"):
             s3.put_object(Bucket=bucket, Key="a/k", Body=b"text")
         self.assertEqual([self.fetch(path) for path in ("/box/a/k", "/backups/a/k")], [b"text", 403])
@@ -60,6 +60,6 @@ class WebApplicationTests(ServeCase):
 
         self.assertEqual(process.stop(), 0)
         many = " ".join(f"more-{number}" for number in range(200))
-        process, _ = self.start(DFS_SECRET_KEY="second secret", DFS_BUCKETS=many)
+        process, _ = self.start_with(DFS_SECRET_KEY="second secret", DFS_BUCKETS=many)
         self.assertEqual(outcome(s3.list_objects), "SignatureDoesNotMatch")
         self.assertEqual(process.stop(), 0)
