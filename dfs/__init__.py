@@ -6,7 +6,9 @@ The packages, from the lowest layer up.  Each imports only lower ones::
     dfs.gateway | dfs.mount | dfs.fsspec        S3 and the console; a mount; fsspec
     dfs.simulation                              the whole cluster under virtual time
     dfs.serve                                   runs the servers of a machine's disks
-    dfs.client | dfs.metaserver | dfs.chunkserver
+    dfs.client                                  files; backups and restores; the import from MinIO; the rebuild
+    dfs.metaserver | dfs.chunkserver            the servers of the names, and of the bytes; beside dfs.client
+    dfs.health                                  decides what `dfs status` calls a problem, and what it advises
     dfs.erasing                                 the one gate for deleting bytes, members' folders and keys
     dfs.raft | dfs.protocol
     dfs.kv

@@ -4,7 +4,7 @@ A mirror works in *rounds*, each of which copies one snapshot.  The routes of df
 
 rounds/         makes the backup: copies the changes, then deletes at the target or holds the deletes back
 restore/        brings files, buckets and users back, and tries whether that would work
-target/         the copy at the target: where it lies, its state, its key and its past
+target/         the copy at the target: where it lies, its state and its past; checks the key for a restore
 source/         what a mirror reads of its own cluster besides files: settings, changes, lost files
 disk/           a folder of this machine, such as a USB disk, that answers the calls of a bucket
 

@@ -1,9 +1,9 @@
 """The copy at a mirror's target, as rounds, checks and restores see it.
 
 locations  where a copy lies: a bucket, or a folder of another cluster; fencing
-state      the file in the copy that says which mirror owns it, and how far that has got
+state      the file in the copy that says which mirror owns it, and how far that has got; refuses a wrong key
 catalog    where the buckets of a mirror of all buckets lie, and what the state at its top holds
-keys       finds the key of an encrypted copy, and checks that it is the right one
+keys       finds the key of an encrypted copy, and has `state` check it
 past       the snapshots or versions of the copy, and the copy as of a time
 removable  a folder as the target: its preparation, and whether its disk is there
 descent    checks that the source still has all that the copy was given
