@@ -232,6 +232,12 @@ class BaseClient:
         """
         return type(self)(evolve(self._context, fence=file_id))
 
+    def with_patience(self, patience: float) -> Self:
+        """A client whose calls give up after so many seconds without progress.  It shares connections as :meth:`at`
+        does.
+        """
+        return type(self)(evolve(self._context, patience=patience))
+
     def obstacle(self, after: float) -> str:
         """The reason why a call has been waiting for more than ``after`` seconds, or "" if none is waiting."""
         return self._context.obstacle(after)

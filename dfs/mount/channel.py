@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from dfs.client.errors import DFSError, Unavailable
-from dfs.mount.callers import has_signal
+from dfs.mount.callers import KILLED, TERMINATING_SIGNALS, UNKNOWN, has_signal, process_of
 from dfs.mount.files import PASSED_ON
 from dfs.mount.inodes import Holding, Inode
 from dfs.mount.operations import AT_ONCE, BLOCK, MAX_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
@@ -25,6 +25,7 @@ from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
+from dfs.runtime.periodic import call_every
 
 REQUEST = Struct("=4xIQQIII4x")  # fuse_in_header: operation, its number, inode, uid, gid, pid
 ANSWER = Struct("=IiQ")  # fuse_out_header: length, -errno, the request's number
@@ -37,6 +38,8 @@ MAX_INODES = 200_000  # beyond these the kernel is asked to forget files
 STORE_INTERVAL = 1.0  # seconds between two rounds of what is stored without a request
 STORES_AT_ONCE = 32  # of such a round, at once
 SIGNAL_POLL_INTERVAL = 0.25  # seconds between two polls of the signals of an interrupted caller
+OUTAGE_SECONDS = 2.0  # after so long without an answer, a signal ends a program's wait for a store
+STOP_PATIENCE = 10.0  # seconds that a mount which was told to stop still waits for a cluster that is away
 
 
 @implementer(IReadDescriptor)
@@ -64,15 +67,36 @@ class Channel:
     async def serve(self) -> None:
         """Serve the kernel's requests, until the folder is unmounted and every file is stored."""
         self._reactor.addReader(self)
-        while not self._is_unmounted:
-            self._rest = pause(self._reactor, STORE_INTERVAL)
-            with suppress(CancelledError):
-                await self._rest
+        with call_every(self._reactor, STORE_INTERVAL, self._end_waits):
+            while not self._is_unmounted:
+                self._rest = pause(self._reactor, STORE_INTERVAL)
+                with suppress(CancelledError):
+                    await self._rest
+                await self._store_unasked()
+            async with self._turn(AT_ONCE):
+                await self._operations.release_all()
             await self._store_unasked()
-        async with self._turn(AT_ONCE):
-            await self._operations.release_all()
-        await self._store_unasked()
         os.close(self._descriptor)
+
+    def _end_waits(self) -> None:
+        """Let signals end the long wait of stores for a cluster that is away: those of a program, and our own.
+
+        The kernel tells of no signal for a process that closes its files as it dies, so each caller is looked at.  The
+        store of a program that has left goes on.
+        """
+        files = self._operations.files
+        if self._is_stopping and files.is_held_up(STOP_PATIENCE):
+            files.give_up()
+        if files.is_held_up(OUTAGE_SECONDS):
+            for number, request in list(self._running.items()):
+                is_store = request.signals == KILLED
+                if (
+                    is_store
+                    and process_of(request.thread) != UNKNOWN
+                    and has_signal(request.thread, TERMINATING_SIGNALS)
+                ):
+                    request.is_abandoned = True
+                    self._finish(number, errno.EINTR)
 
     def stop(self) -> None:
         """Prepare for the end of the process.  The process may be killed soon, so from now on files are stored while

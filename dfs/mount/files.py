@@ -6,7 +6,8 @@
 | bytes added to a large file | as two parts: the stored bytes, which do not move, and the new ones |
 | anything else | whole; if it is written from start to end, the upload runs beside the writing |
 
-The last two replace only the version that was opened.  What a failure leaves:
+The last two replace only the version that was opened.  A store waits while the cluster is away, as on NFS, because a
+shell ignores the errors of ``close``.  What a failure leaves after that:
 
 | failure | then |
 |---|---|
@@ -26,7 +27,7 @@ from contextlib import asynccontextmanager, suppress
 from attrs import Factory, define, evolve, frozen
 from twisted.internet.defer import CancelledError, Deferred
 
-from dfs.client.api import Client
+from dfs.client.api import Client, ClientOptions
 from dfs.client.download.download import DOWNLOAD_PARALLEL
 from dfs.client.errors import DFSError, FileExists, FileNotFound, NoSpace, PreconditionFailed, Unavailable
 from dfs.client.remote_file import RemoteFile
@@ -46,17 +47,29 @@ from dfs.runtime.locks import Lock
 MAX_FILE_SIZE = 1 << 43
 MAX_WRITERS = 64  # processes that are told apart for one file
 MAX_IN_MEMORY = 256 << 10  # bytes that are read at once and uploaded from memory
+STORE_PATIENCE = 3600.0  # seconds that a store waits for the cluster: enough for a reboot
 PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
 """Failures of storing that programs are told as they are."""
 
 
+def store_patience(patience: float) -> float:
+    """How long a store waits if other calls wait for ``patience`` seconds.  A user who has lowered that wants all calls
+    to fail soon.
+    """
+    return patience if patience < ClientOptions().patience else max(patience, STORE_PATIENCE)
+
+
 @frozen
 class WriteOptions:
-    """The options with which a mount stores files.  ``folder`` holds the local copies."""
+    """The options with which a mount stores files.  ``folder`` holds the local copies.
+
+    :ivar patience: seconds without progress after which a store fails.
+    """
 
     folder: str
     replication: int | None
     chunk_size: int | None
+    patience: float = STORE_PATIENCE
 
 
 @frozen
@@ -125,6 +138,8 @@ class Files:
         self, client: Client, threads: IThreads, inodes: Inodes, options: WriteOptions, warn: Callable[[str], None]
     ) -> None:
         self._client = client
+        self._storing = client.with_patience(options.patience)
+        self._stores: set[Deferred[None]] = set()
         self._inodes = inodes
         self._warn = warn
         self._copies = CopyFolder(threads, options.folder)
@@ -210,14 +225,14 @@ class Files:
             return b""
         async with Holding(self._inodes.reactor, handle.lock.acquire(), handle.lock.release):
             if handle.reader is None or handle.reader.info.file_id != handle.file.inode.version:
-                handle.reader = await self._reader(handle.file.inode)
+                handle.reader = await self._reader(self._client, handle.file.inode)
             handle.reader.seek(offset)
             return await handle.reader.read(length)
 
-    async def _reader(self, inode: Inode) -> RemoteFile:
+    async def _reader(self, client: Client, inode: Inode) -> RemoteFile:
         if inode.info is None or inode.info.file_id != inode.version:
-            inode.info = await self._client.stat(file_id=inode.version)
-        return await self._client.reopen((inode.info, DOWNLOAD_PARALLEL, None, 0))
+            inode.info = await client.stat(file_id=inode.version)
+        return await client.reopen((inode.info, DOWNLOAD_PARALLEL, None, 0))
 
     # ---- changing --------------------------------------------------------------------------
 
@@ -280,9 +295,9 @@ class Files:
             file.is_sequential = False
             await self._cancel_early(file)
         if offset < copy.missing:
-            await self._fetch(file, needed)
+            await self._fetch(self._client, file, needed)
 
-    async def _fetch(self, file: OpenFile, length: int) -> None:
+    async def _fetch(self, client: Client, file: OpenFile, length: int) -> None:
         copy = self._copy(file)
         offset = 0
 
@@ -291,7 +306,7 @@ class Files:
             await copy.write(offset, memoryview(data))
             offset += len(data)
 
-        await (await self._reader(file.inode)).stream(write, 0, length)
+        await (await self._reader(client, file.inode)).stream(write, 0, length)
         copy.missing = 0
 
     def _modified(self, file: OpenFile, thread: int) -> None:
@@ -414,13 +429,14 @@ class Files:
             if not inode.is_dirty or inode.is_removed:
                 return
             copy = self._copy(file)
-            if file.is_appended:
-                await self._append(file)
-            elif file.is_extended and CHUNK_SIZE <= file.stored < copy.size:
-                await self._extend(file)
-            else:
-                inode.version = (await self._replace(file)).file_id
-                inode.properties = self._properties(inode)
+            sending = Deferred.fromCoroutine(self._send(file))
+            self._stores.add(sending)
+            try:
+                await sending
+            except CancelledError as error:
+                raise Unavailable("the mount was stopped while the cluster did not answer") from error
+            finally:
+                self._stores.remove(sending)
 
             inode.is_dirty = False
             inode.edited_at = self._inodes.reactor.seconds()
@@ -433,6 +449,25 @@ class Files:
                 await self._discard(file)
             file.is_appended = file.is_extended = True
 
+    def is_held_up(self, seconds: float) -> bool:
+        """Whether a store is under way, and the cluster has not answered for so long."""
+        return bool(self._stores and self._storing.obstacle(seconds))
+
+    def give_up(self) -> None:
+        """Fail the stores that are under way, as if their patience had ended."""
+        for sending in list(self._stores):
+            sending.cancel()
+
+    async def _send(self, file: OpenFile) -> None:
+        inode = file.inode
+        if file.is_appended:
+            await self._append(file)
+        elif file.is_extended and CHUNK_SIZE <= file.stored < self._copy(file).size:
+            await self._extend(file)
+        else:
+            inode.version = (await self._replace(file)).file_id
+            inode.properties = self._properties(inode)
+
     async def _replace(self, file: OpenFile) -> UploadResult:
         early = file.early
         copy = self._copy(file)
@@ -444,7 +479,7 @@ class Files:
             return result
         await self._cancel_early(file)  # its folder was renamed, or it failed some time ago
         if copy.missing:
-            await self._fetch(file, copy.missing)
+            await self._fetch(self._storing, file, copy.missing)
         return await self._upload(file.inode, await self._source(copy, 0, self.options.chunk_size))
 
     async def _append(self, file: OpenFile) -> None:
@@ -452,7 +487,7 @@ class Files:
         becomes that file.
         """
         inode = file.inode
-        client = self._client
+        client = self._storing
         if self._inodes.reactor.seconds() - file.checked_at > CACHE_SECONDS:
             with suppress(FileNotFound):
                 if type_of((await client.stat(inode.name)).properties or Properties()) != modes.S_IFREG:
@@ -469,7 +504,7 @@ class Files:
 
     async def _extend(self, file: OpenFile) -> None:
         inode = file.inode
-        multipart = self._client.multipart
+        multipart = self._storing.multipart
         source = await self._source(self._copy(file), file.stored, self.options.chunk_size)
         upload = await multipart.begin(inode.name, self._properties(inode), self._replication(inode))
         try:
@@ -478,7 +513,7 @@ class Files:
             self._inodes.update(inode, await multipart.complete(upload, [old, new], if_version=inode.version))
         except DFSError:
             with suppress(DFSError):  # then it expires
-                await multipart.abort(upload)
+                await self._client.multipart.abort(upload)
             raise
 
     async def _source(self, copy: LocalCopy, start: int, chunk_size: int | None) -> bytes | CopySource:
@@ -490,7 +525,7 @@ class Files:
 
     async def _upload(self, inode: Inode, source: bytes | CopySource, append: bool = False) -> UploadResult:
         properties = LateProperties(self._properties(inode), lambda _: self._properties(inode))
-        return await self._client.upload(
+        return await self._storing.upload(
             source,
             inode.name,
             replication=self._replication(inode),

@@ -282,7 +282,16 @@ class DurabilityTests(PromiseCase):
         for file in (log, table):
             file.write(b"1")
             os.fsync(file)
+        writer = "import signal, sys; (f := open(sys.argv[1], 'wb', 0)).write(b'x'); print(flush=True); signal.pause()"
+        stopped = self.launch(sys.executable, "-c", writer, patient / "stopped")
+        stopped.stdout.readline()
+        ending, pid = self.mount_process("ending")
+        unstored = self.opened(ending / "unstored", "wb")
+        unstored.write(b"1")
         self.power_off(self.machine)
+        os.kill(pid, signal.SIGTERM)
+        stopped.terminate()  # it closes the file as it dies, and must not wait for the store
+        self.assertEqual(stopped.wait(30), -signal.SIGTERM)
         script = "import os, signal, sys; signal.signal(signal.SIGUSR1, lambda *_: 0); os.stat(sys.argv[1])"
         calm = self.launch(sys.executable, "-c", script, patient / "table")
         self.until_waiting(calm)
@@ -301,9 +310,11 @@ class DurabilityTests(PromiseCase):
                 file.write(b"2")
             list(pool.map(lambda file: self.refused(errno.EIO, os.fsync, file), (log, table)))
         self.assertEqual(self.kept(), b"\0002")
+        self.refused(errno.EIO, unstored.close)  # a mount that was told to stop does not wait for an hour
         self.machine = self.power_on(self.machine)
         self.ends(calm)
         for file in (log, table):
             file.write(b"3")
             file.close()
         self.assertEqual([(patient / name).read_bytes() for name in ("log", "table")], [b"13", b"123"])
+        self.until(lambda: "stopped" in os.listdir(hasty), "the store that outlasted its program")
