@@ -142,6 +142,10 @@ CURES = {
         "Give dfs more memory, or lower DFS_GATEWAY_MEMORY in its environment (48MiB at least). Then restart it.",
         "Each million copies and shards takes about 20 MiB. If a server was killed, this is shown for a day.",
     ),
+    ProblemKind.WIDE_RULE: Advice(
+        "Give the rules again, with a / or a * at the end of each prefix.",
+        "`photos/` is that folder alone. `photos*` also opens `photos-private`, as the stored rule does.",
+    ),
     ProblemKind.HALF_MOVED: Advice(
         "Keep the bucket's applications stopped. If `dfs import --move` is not running, type it again.",
         "Each object is in dfs or in MinIO, but neither has all.",
@@ -797,6 +801,8 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         return _check_network(kind, subject, layout)
     if kind is ProblemKind.GATEWAY:
         return [_start_gateway(subject, layout)]
+    if kind is ProblemKind.WEAK_DENY:
+        return [_store_policy_again(subject[:-1])]
     if kind is ProblemKind.RETIRED_KEY:
         return [_renew_key(subject, layout)]
     if kind is ProblemKind.UNUSED_FOLDER:
@@ -806,6 +812,17 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         service = "" if layout.platform() else f"For a service, type `{remove}`."
         return [Advice(text, joined("That changes nothing in the folder.", service))]
     return [CURES[kind]] if kind in CURES else []
+
+
+def _store_policy_again(bucket: str) -> Advice:
+    named = shlex.quote(bucket)
+    fetch = f"aws s3api get-bucket-policy --bucket {named} --query Policy --output text > policy.json"
+    store = f"aws s3api put-bucket-policy --bucket {named} --policy file://policy.json"
+    how = (
+        f"Fetch it with `{fetch}`, and store it with `{store}`. "
+        "If the Deny is meant only for strangers, first replace it by a narrower Allow."
+    )
+    return Advice("Store the bucket's policy again. Its Deny then holds for every key.", how)
 
 
 # ---- while nothing is wrong

@@ -7,11 +7,11 @@ from typing import Any
 
 from dfs.cli.output import printable
 from dfs.client.admin.status import ask
-from dfs.client.admin.users import right_names
 from dfs.client.errors import DFSError
 from dfs.client.logins import Login
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.protocol.messages import FilePage, ListFiles, ListPublic, ListUsage, PublicPage, Rule, UsagePage
+from dfs.protocol.rights.rules import right_names
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 

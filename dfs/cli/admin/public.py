@@ -9,10 +9,11 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
-from dfs.client.admin.users import parse_rule, right_names
+from dfs.client.admin.users import parse_rule
 from dfs.client.api import Client
 from dfs.client.folders import under
 from dfs.protocol.messages import Right
+from dfs.protocol.rights.rules import right_names
 
 
 async def public(client: Client, options: argparse.Namespace) -> int:

@@ -17,7 +17,7 @@ from dfs.cli.admin.status import AT_REST, OPEN
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
-from dfs.client.admin.users import Users, parse_policy, show_permits, show_rule
+from dfs.client.admin.users import Users, parse_policy, show_permits
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.iam.policies import policy_text
@@ -25,6 +25,7 @@ from dfs.client.logins import Login
 from dfs.codec.text import pasted, text_of
 from dfs.protocol.messages.permits import MAX_POLICY_TEXT, is_policy_name
 from dfs.protocol.messages.users import ADMIN, Account, ChosenKey, KeyInfo, KeySettings, KeyTerms, User, UserTerms
+from dfs.protocol.rights.rules import show_rule
 from dfs.protocol.security.logins import access_key_id, check_chosen, is_chosen, key_number
 from dfs.runtime.container import INNER_ADDRESSES, has_private_network
 from dfs.runtime.units import format_duration
@@ -332,7 +333,8 @@ def _rights_flags(parser: Parser) -> None:
         "--allow",
         action="append",
         metavar="PREFIX:RIGHTS",
-        help="grant read, write, list, delete, all or manage on a prefix, as in reports/:read,list; can be repeated",
+        help="grant read, write, list, delete, all or manage on a bucket, a folder/ or a prefix*, as in "
+        "reports/:read,list; can be repeated",
     )
     parser.add_argument(
         "--policy",

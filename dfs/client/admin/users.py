@@ -23,12 +23,13 @@ from dfs.client.names import check_length, check_name
 from dfs.protocol import messages as m
 from dfs.protocol.messages import Action, Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.permits import MAX_ATTACHED, ON_OBJECTS, actions_of, policy_of_key
+from dfs.protocol.messages.permits import MAX_ATTACHED, ON_OBJECTS, policy_of_key
 from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.sign_on import MAX_LABEL
 from dfs.protocol.messages.users import is_user_name
 from dfs.protocol.rights.actions import action_name, action_names, one_action
 from dfs.protocol.rights.evaluation import Principal
+from dfs.protocol.rights.rules import is_folder, rule_of, show_prefix, show_rule
 from dfs.protocol.rights.statements import show_statement
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_and_token
@@ -42,28 +43,35 @@ Allow = Iterable[str | Rule]
 
 
 def parse_rule(text: str) -> Rule:
-    """Parse a rule such as ``reports/:read,list``.  An empty prefix or ``*`` means all names.  Raises BadName."""
-    prefix, colon, names = text.rpartition(":")
+    """Parse a rule such as ``reports/:read,list``.  An empty prefix or ``*`` means all names.  Raises BadName.
+
+    A bucket's bare name means that bucket.  ``reports*`` means all names that begin so.
+    """
+    word, colon, names = text.rpartition(":")
     rights = [Right.__members__.get(name.strip().upper(), 0) for name in names.split(",")]
     if not colon or not all(rights):
         hint = "write PREFIX:RIGHTS, as in reports/:read,list; the rights are read, write, list, delete, all and manage"
         raise BadName(f"{text!r} is not a rule", hint)
-    prefix = prefix.removesuffix("*")
+    prefix = word.removesuffix("*")
     if "*" in prefix or prefix.startswith("/"):
         hint = "write the beginning of names, as in reports/, or * for all names"
         raise BadName(f"{prefix!r} is a pattern or a path, and a rule takes a prefix", hint)
     if prefix:
         check_name(prefix)
-    return Rule(prefix, sum(right.value for right in Right if any(right & each for each in rights)))
+    if prefix == word:
+        prefix = as_folder(word)
+    held = sum(right.value for right in Right if any(right & each for each in rights))
+    return Rule(prefix, held, has_star=not is_folder(prefix))
 
 
-def right_names(rights: int) -> list[str]:
-    return [str(right.name).lower() for right in Right(rights)]
-
-
-def show_rule(rule: Rule) -> str:
-    """Format a rule in the syntax that :func:`parse_rule` reads."""
-    return f"{rule.prefix or '*'}:{','.join(right_names(rule.rights))}"
+def as_folder(word: str) -> str:
+    """The prefix that a rule without a ``*`` stands for.  Raises BadName if the word may be a file too."""
+    if is_folder(word):
+        return word
+    if "/" in word:
+        hint = f"write {word}/ for that folder, or {word}* for all names that begin so"
+        raise BadName(f"the prefix {word!r} ends in neither / nor *", hint)
+    return f"{word}/"
 
 
 def show_permits(holder: User | m.NamedPolicy) -> list[str]:
@@ -72,13 +80,14 @@ def show_permits(holder: User | m.NamedPolicy) -> list[str]:
         return [f"{show_statement(each)};" for each in statements]
     found = []
     for permit in (each for each in holder.allowed if each.actions):
-        same = [rights for rights in range(1, 2 * Right.MANAGE) if actions_of(rights) == permit.actions]
-        found.append(show_rule(Rule(permit.prefix, same[0])) if same else _show_permit(permit))
+        rule = rule_of(permit)
+        found.append(show_rule(rule) if rule else _show_permit(permit))
     return found + [f"not {_show_permit(permit)}" for permit in holder.denied]
 
 
 def _show_permit(permit: m.Permit) -> str:
-    return f"{permit.prefix or '*'}:{','.join(name.removeprefix('s3:') for name in action_names(permit.actions))}"
+    actions = ",".join(name.removeprefix("s3:") for name in action_names(permit.actions))
+    return f"{show_prefix(permit.prefix)}:{actions}"
 
 
 async def principal_of(users: Users) -> Principal:
@@ -111,14 +120,19 @@ def _attached(names: Iterable[str]) -> tuple[str, ...]:
 
 def parse_policy(name: str, allow: Allow | bytes) -> m.NamedPolicy:
     """A policy of rules, or of the bytes of an IAM document.  Raises BadRequest."""
-    return exact_policy(name, allow) if isinstance(allow, bytes) else policy_of(User(name, merged(_rules(allow))))
+    if isinstance(allow, bytes):
+        return exact_policy(name, allow)
+    rules = _rules(allow)
+    policy = policy_of(User(name, merged(rules)))
+    return evolve(policy, has_star=any(rule.has_star for rule in rules))
 
 
 def key_wish(lifetime: float | None, allow: Allow | bytes | None, label: str) -> m.KeyWish:
     """Build the request for a temporary key.  Raises BadRequest."""
     check_length("label", label, MAX_LABEL)
     lifetime_ms = 0 if lifetime is None else max(1, int(lifetime * 1000))
-    return m.KeyWish(lifetime_ms, label, None if allow is None else parse_policy("", allow))
+    policy = None if allow is None else evolve(parse_policy("", allow), has_star=False)  # status reads no token
+    return m.KeyWish(lifetime_ms, label, policy)
 
 
 async def issued(context: Context, request: m.GetTemporaryKey | m.AdmitPerson) -> Login:
@@ -491,7 +505,12 @@ class Users:
             raise BadName(f"{prefix!r} cannot be made public", "name a top folder or a prefix in it, without * ? ${")
 
         folder = top_folder(prefix)
-        former = (await self._context.ask(m.GetFolder(folder), m.FolderInfo)).settings.public.rules(folder)
+        public = (await self._context.ask(m.GetFolder(folder), m.FolderInfo)).settings.public
+        if public.policy.binds_keys and prefix != folder:
+            hint = f"change it with `mc anonymous set-json`, or remove it with `dfs public {shlex.quote(folder)} --off`"
+            raise BadRequest(f"the policy of {folder!r} has a Deny, which a change of a prefix would remove", hint)
+
+        former = public.rules(folder)
         if rights:
             kept = [rule for rule in former if rule.prefix != prefix]
         else:

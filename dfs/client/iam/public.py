@@ -67,11 +67,13 @@ _PATTERN = re.compile("s3:[a-z*?]{1,64}")
 
 
 def exact_public(text: bytes, bucket: str) -> PublicPolicy:
-    """Parse a bucket policy that dfs can enforce exactly.  Raises BadPolicy, which names the statement."""
+    """Parse a bucket policy that dfs can enforce exactly.  Its denials hold for every key.  Raises BadPolicy, which
+    names the statement.
+    """
     policy, gaps = _policy(text, bucket)
     if gaps:
         raise UnsupportedPolicy(gaps[0].refusal)
-    return evolve(policy, text=json_text(text))
+    return evolve(policy, text=json_text(text), binds_keys=bool(policy.denials))
 
 
 def nearest_public(text: bytes, bucket: str) -> tuple[PublicPolicy, tuple[str, ...]]:

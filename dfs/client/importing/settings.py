@@ -16,7 +16,6 @@ from xml.etree.ElementTree import Element
 from attrs import frozen
 
 from dfs.client import event_rules
-from dfs.client.admin.users import show_rule
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest, FileNotFound
 from dfs.client.expiry import with_ids
@@ -33,6 +32,7 @@ from dfs.protocol.messages import EventRule, ExpiryRule, Locking, Rule, Versioni
 from dfs.protocol.messages.events import MAX_EVENT_RULES
 from dfs.protocol.messages.folders import MAX_RULES
 from dfs.protocol.messages.public import PublicBlock
+from dfs.protocol.rights.rules import show_rule
 from dfs.runtime.units import format_size
 
 T = TypeVar("T")
@@ -203,7 +203,11 @@ class PolicySetting(Setting[Granted]):
 
     def describe(self, value: Granted) -> str:
         rules = [show_rule(each) for each in value if isinstance(each, Rule)]
-        return f"anyone has the rights {' '.join(rules)}" if rules else count(len(value), "statement")
+        if rules:
+            return f"anyone has the rights {' '.join(rules)}"
+        denials = ", ".join(each.label for each in table.policy_of(value).denials)
+        limit = f"; as at MinIO, the Deny of {denials} limits only what is public, and no key" if denials else ""
+        return count(len(value), "statement") + limit
 
 
 class BlockSetting(Setting[int]):

@@ -10,9 +10,10 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import logins
-from dfs.client.admin.users import parse_rule, show_rule
+from dfs.client.admin.users import parse_rule
 from dfs.client.errors import BadName, LocalFileError
 from dfs.client.logins import Login
+from dfs.protocol.rights.rules import show_rule
 from dfs.runtime.errors import SettingError
 
 ANN = Login(b"c" * 16, "ann@example.org", 1 << 40, bytes(range(32)), ("meta:7001", "[::1]:7001"))
@@ -71,5 +72,7 @@ class LoginTests(SynchronousTestCase):
         """A prefix may have colons; what would match nothing that was meant is refused."""
         self.assertEqual(show_rule(parse_rule("at 12:00/*:List, read,read")), "at 12:00/:read,list")
         self.assertEqual(show_rule(parse_rule(":all")), "*:read,write,list,delete")
-        for text in ("read", "reports/", "reports/:", "reports/:raed", "/reports:read", "*.csv:read"):
+        for typed, shown in ("photos", "photos/"), ("photos*", "photos*"), ("home/ann*", "home/ann*"), ("*", "*"):
+            self.assertEqual(show_rule(parse_rule(f"{typed}:read")), f"{shown}:read")
+        for text in ("home/ann:read", "read", "reports/", "reports/:", "reports/:raed", "/reports:read", "*.csv:read"):
             self.assertRaises(BadName, parse_rule, text)

@@ -15,6 +15,7 @@ from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Account, KeySettings, KeyTerms, NamedPolicy, Right, Rule
 from dfs.protocol.messages.permits import BUILT_IN
+from dfs.protocol.rights.rules import is_folder
 from dfs.protocol.security.logins import Login, access_key_id, key_number
 from dfs.runtime.units import parse_size
 
@@ -45,6 +46,12 @@ def _rule(call: Call) -> Rule:
     if "*" in prefix or prefix.startswith(("/", "s3://")):
         raise HttpError(400, "Name a folder as in photos/2026, or leave it empty for all files.")
     return Rule(prefix, argument(call.arguments, "rights", int) & (Right.ALL | Right.MANAGE).value)
+
+
+def _new_rule(call: Call) -> Rule:
+    """The form asks for a folder, so a new rule never covers that folder's neighbours."""
+    rule = _rule(call)
+    return rule if is_folder(rule.prefix) else evolve(rule, prefix=f"{rule.prefix}/")
 
 
 async def overview(call: Call) -> Document:
@@ -83,7 +90,7 @@ def _allow(text: str) -> bytes | list[str]:
 
 
 async def add_user(call: Call) -> Document:
-    return _secrets(await call.fs.users.add(call.text("name"), [_rule(call)]))
+    return _secrets(await call.fs.users.add(call.text("name"), [_new_rule(call)]))
 
 
 async def remove_user(call: Call) -> None:
@@ -114,12 +121,15 @@ async def change_rights(call: Call) -> None:
     name = call.text("name")
     change = _rule(call)
     rules = [rule for each in await call.fs.users.list() if each.user.name == name for rule in each.user.rules]
+    starred = {rule.prefix for rule in rules if rule.has_star}
+    if all(rule.prefix != change.prefix for rule in rules):
+        change = _new_rule(call)
     rights: dict[str, int] = {}
     for rule in (*rules, change):
         rights[rule.prefix] = rights.get(rule.prefix, 0) | rule.rights
     if not argument(call.arguments, "on", bool):
         rights[change.prefix] &= ~change.rights
-    await call.fs.users.change(name, [Rule(prefix, held) for prefix, held in rights.items() if held])
+    await call.fs.users.change(name, [Rule(prefix, held, prefix in starred) for prefix, held in rights.items() if held])
 
 
 async def attach(call: Call) -> None:

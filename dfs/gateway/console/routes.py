@@ -45,7 +45,8 @@ SHARE = "/_share/"
 CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
 READ_TIMEOUT = 10.0
 SCRAPE_TIMEOUT = 6.0  # Prometheus gives up after 10 s
-NAMING = (ProblemKind.MIRROR, ProblemKind.EVENTS_LOST, ProblemKind.OTHER)  # their subjects may tell of a folder
+NAMING = (ProblemKind.MIRROR, ProblemKind.EVENTS_LOST, ProblemKind.WIDE_RULE, ProblemKind.WEAK_DENY, ProblemKind.OTHER)
+"""The kinds whose subjects may tell of a folder or a user."""
 TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 HEADERS = {
     "Content-Security-Policy": "default-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none';"

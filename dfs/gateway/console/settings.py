@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from attrs import asdict, evolve
 
-from dfs.client.admin.users import parse_rule, principal_of, require_actions, right_names
+from dfs.client.admin.users import parse_rule, principal_of, require_actions
 from dfs.client.errors import PermissionDenied
 from dfs.client.event_rules import events_from_words, words_of
 from dfs.client.expiry import (
@@ -51,6 +51,7 @@ from dfs.protocol.redundancy import (
     is_weaker,
     policy_for,
 )
+from dfs.protocol.rights.rules import right_names
 from dfs.protocol.values import LockMode, Properties
 from dfs.runtime.units import format_duration, format_size, parse_age, parse_size
 

@@ -63,6 +63,8 @@ class Evidence:
                 return True
             case ProblemKind.UNKNOWN_PROXY | ProblemKind.UPLOADS_WAIT:
                 return True
+            case ProblemKind.WIDE_RULE | ProblemKind.WEAK_DENY:
+                return True
             case ProblemKind.UNREADABLE:
                 return health.can_read is True
             case ProblemKind.TOO_FEW_DISKS:

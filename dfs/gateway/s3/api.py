@@ -180,7 +180,7 @@ class S3:
         fs = (await services.client()).acting_as(sender.access_key, facts_of(signed, sender.written))
         call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id, action.value)
         if operation.check is Check.GATEWAY and not sender.is_guest:
-            call = await _for_view(call, signed, name, action.value)
+            call = await _for_view(call, signed, action.value)
 
         encrypted = await self._encryption.headers_for(request.headers, name)
         try:
@@ -211,19 +211,20 @@ class S3:
             raise _not_public()
 
 
-async def _for_view(call: Call, signed: Request, operation: str, action: int) -> Call:
-    """Check in the gateway that the user's policies allow an action which the cluster cannot tell from others.  Returns
-    the call to run.  Raises S3Error.
+async def _for_view(call: Call, signed: Request, action: int) -> Call:
+    """Check in the gateway that the policies allow an action which the cluster cannot tell from others.  Returns the
+    call to run.  Raises PermissionDenied.
     """
     user = await principal_of(call.fs.users)
     subject = Tagged(call.name, ())
-    if user.uses_tags and call.key:
+    bound = await call.with_denials(user, signed)
+    if bound.uses_tags and call.key:
         with suppress(FileNotFound):
             subject = actions.tagged(await evolve(call, is_view_only=True).viewed_file())
-    if not actions.may_view(user, action, subject):
-        reason = user.reason(action, subject)
-        call.services.refusals.note(signed, user.name, call.sender.written, call.name, "PermissionDenied", reason)
-        raise S3Error("AccessDenied", f"the policies of {user.name} do not allow {operation} on {call.name!r}")
+    is_denied = bound is not user and actions.is_denied(bound, action, subject)
+    if is_denied or not actions.may_view(user, action, subject):
+        reason = bound.reason(action, subject if action & ON_OBJECTS or not is_denied else call.folder)
+        raise call.refusal(user, reason)
     is_allowed = user.allows(action, subject) or user.allows(action & ~ON_OBJECTS, call.folder)
     return evolve(call, is_view_only=is_allowed and not user.allows(STAT, subject))
 

@@ -16,6 +16,7 @@ from dfs.client.api import Client
 from dfs.client.expiry import with_ids
 from dfs.client.s3_formats.s3_metadata import DROPS_SLASHES, properties_of
 from dfs.codec.record import record
+from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums, documents
 from dfs.gateway.s3.auth.actions import reaches
@@ -24,13 +25,13 @@ from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.services import Services
 from dfs.protocol.errors import FileExists, PermissionDenied, PreconditionFailed
-from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages import FileInfo, Layer
 from dfs.protocol.messages.folders import ExpiryRule, FolderSettings
 from dfs.protocol.messages.permits import ALL_ACTIONS
 from dfs.protocol.messages.rights import Below
 from dfs.protocol.messages.users import GUEST
-from dfs.protocol.rights.evaluation import Principal
-from dfs.protocol.rights.statements import public_actions
+from dfs.protocol.rights.evaluation import Principal, Rules
+from dfs.protocol.rights.statements import binding_denials, public_actions
 from dfs.protocol.values import Properties
 
 MAX_PAGE = 1000
@@ -206,9 +207,17 @@ class Call:
         threads = self.services.runtime.threads
         return Payload(self.request, self.sender.signature, self.sender.signing_key, threads, claimed, algorithm)
 
+    async def with_denials(self, user: Principal, signed: Request) -> Principal:
+        """The user, with what the bucket's policy denies to every key in this request."""
+        bucket = await self.buckets.find(self.bucket, cached=True)
+        if bucket is None or not bucket.settings.public.policy.binds_keys:
+            return user
+        denials = Rules(Layer(self.folder, binding_denials(bucket.settings.public.policy, self.folder)), self.folder)
+        return user.denied_by([denials], facts_of(signed), int(1000 * self.services.runtime.wall_time()))
+
     async def require(self, also: int = 0) -> None:
         """Refuse a sender who has the operation's action nowhere at or below its name, before a body is parsed for
-        them.  The cluster still checks each change.  Raises S3Error.
+        them.  The cluster still checks each change.  Raises PermissionDenied.
 
         :param also: other actions that are enough.
         """

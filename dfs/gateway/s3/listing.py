@@ -58,6 +58,7 @@ async def _describer(call: Call) -> Callable[[FileInfo | None], str]:
         return lambda info: ""
     access = None if call.sender.is_guest else await call.fs.users.whoami()
     user = Principal.of(access) if access else Principal(GUEST)
+    user = await call.with_denials(user, call.request)
     public = (await call.buckets.get(call.bucket, cached=True)).settings.public
     rules = Rules(Layer(call.folder, tuple(of_public(public, call.folder))))
     user = user.in_buckets({call.folder: rules}, facts_of(call.request), int(1000 * call.services.runtime.wall_time()))
@@ -146,6 +147,11 @@ async def list_objects_v2(call: Call) -> Response:
     return answer("ListBucketResult", position | elements)
 
 
+async def _may_be_denied_versions(call: Call) -> bool:
+    user = await call.with_denials(await principal_of(call.fs.users), call.request)
+    return bool(user.denials & Action.LIST_VERSIONS)
+
+
 async def list_versions(call: Call) -> Response:
     """Answer ListObjectVersions.  Without versioning each object is its only version."""
     marker = call.query.get("key-marker", "")
@@ -158,7 +164,7 @@ async def list_versions(call: Call) -> Response:
     encode = encoder(call)
     elements: dict[str, Any] = {}
     is_plain = not (bucket and bucket.settings.versioning)
-    if is_plain and not (await principal_of(call.fs.users)).denials & Action.LIST_VERSIONS:  # the faster way
+    if is_plain and not await _may_be_denied_versions(call):  # the faster way
         with suppress(PermissionDenied):  # a policy may allow only the listing of versions
             elements, last = await _page(call, marker, _version(0, True))
             last_id = 0

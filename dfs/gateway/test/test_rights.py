@@ -198,13 +198,13 @@ class ConditionTests(RightsCase):
         self.do(fs.folders.rename("box/other/", "box/out/"))
 
     def test_bucket_policy(self):
-        """Its denials limit what it gives, and `dfs public` cannot turn it into wider rules."""
+        """Its denials hold for strangers and users, and `dfs public` cannot turn it into wider rules."""
         given, hidden = statement("GetObject", "box/*", Condition=OFFICE), statement("*", "box/*.key", effect="Deny")
-        self.s3.put_bucket_policy(**BOX, Policy=policy(*(each | {"Principal": "*"} for each in (given, hidden))))
         self.s3.put_object(**BOX, Key="a.key", Body=b"x")
+        self.s3.put_bucket_policy(**BOX, Policy=policy(*(each | {"Principal": "*"} for each in (given, hidden))))
         for self.address, key, status in ("10.5.0.1", "a", 200), ("10.5.0.1", "a.key", 403), ("192.0.2.1", "a", 403):
             self.assertEqual(self.ask("GET", f"/box/{key}").status, status)
-        self.assertEqual(outcome(self.ann(*USUAL).get_object, Key="a.key"), "")
+        self.assertEqual(outcome(self.ann(*USUAL).get_object, Key="a.key"), DENIED)
         self.assertEqual(self.do(self.users.public()), [m.Rule("box/", m.Right.READ)])
         self.assertRaises(BadRequest, self.do, self.users.set_public("box/more/", m.Right.LIST))
         self.do(self.users.set_public("box/", 0))

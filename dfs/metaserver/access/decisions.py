@@ -49,7 +49,7 @@ NamedNeed = tuple[int, Named]
 class Outcome:
     """The result of checking a request's needs against a principal's rights.
 
-    :ivar principal: with what the public buckets give, and with what a listing shows.
+    :ivar principal: with what the buckets deny and give, and with what a listing shows.
     :ivar unknown: the ids that have no name which could be checked.
     :ivar lacking: the first need that is not met.
     """
@@ -61,18 +61,35 @@ class Outcome:
 
 
 async def decide(
-    services: Services, principal: Principal, asked: list[Need], facts: Facts | None, is_direct: bool, is_public: bool
+    services: Services,
+    principal: Principal,
+    asked: list[Need],
+    facts: Facts | None,
+    is_direct: bool,
+    is_public: bool,
+    is_bound: bool = True,
 ) -> Outcome:
     """Check what a request needs against the principal's rights, reading the tables only if that is necessary.
 
     :param is_direct: the client talks to the cluster itself, and so can name any file id.
-    :param is_public: the statements of buckets count.
+    :param is_public: what buckets give to everyone counts.
+    :param is_bound: what buckets deny to every key counts.
     """
     if is_direct:  # a gateway lets a listener hear only new changes, but the feed has the names of a week
         asked = asked + [(LIST, subject) for actions, subject in asked if actions == FEED]
 
     read = services.database.read
-    unknown = set[int]()
+    unknown = nameless = set[int]()
+    denials = services.machine.bucket_denials
+    if is_bound and denials.binding:
+        names = [name_of(subject) for _, subject in asked if not isinstance(subject, int | Chunks)]
+        if len(names) < len(asked):
+            needs, nameless = await read(resolve, principal, asked, False)
+            names += [name_of(subject) for _, subject in needs]
+        principal = principal.denied_by(denials.of(names), facts, services.wall_ms())
+    if principal.is_unlimited:
+        return Outcome(principal, [], set(), None)
+
     if _needs_tables(principal, asked):
         needs, unknown = await read(resolve, principal, asked, is_direct)
     else:
@@ -91,7 +108,7 @@ async def decide(
     for actions, subject in needs:
         if isinstance(subject, Listing):
             principal = principal.in_listing(principal.listing(actions, subject))
-    return Outcome(principal, needs, unknown, unmet[0] if unmet else None)
+    return Outcome(principal, needs, unknown | nameless, unmet[0] if unmet else None)
 
 
 async def denied_side_effect(services: Services, principal: Principal, request: object) -> NamedNeed | None:

@@ -66,6 +66,8 @@ OPEN_GUEST = Principal(evolve(GUEST, admin=True))
 UNSIGNED = Principal(GUEST)  # whoever sends a gateway a request without a signature
 LOOKUPS = (m.GetSigningKey, m.GetChosenSigningKey, m.CheckSignature)
 """A gateway asks these for a client whom it does not know yet."""
+OF_READERS = (m.MoveMirror, m.NoteMirror, m.KeepFeed)
+"""These change only the position of a mirror or of another reader."""
 _VERBS = {STAT: "see", ANY: "see", Action.CREATE_BUCKET.value: "create", Action.DELETE_BUCKET.value: "delete"}
 _VERBS |= {right.value: str(right.name).lower() for right in (Right.READ, Right.WRITE, Right.DELETE)}
 
@@ -180,6 +182,7 @@ class Guard:
         if row.changes:
             self._leading()
         accounts = machine.accounts
+        denials = machine.bucket_denials
         try:
             user, admitted = await self._check(caller, row, request)
         except PermissionDenied:
@@ -191,10 +194,12 @@ class Guard:
             answer = await handler(admitted, user)
             if user.uses_tags:  # the name may have got another file since the check
                 await self._check(caller, row, request)
-            return answer if user.admin else _visible(answer, user)
+            return answer if user.is_unlimited else _visible(answer, user)
         finally:  # an error reveals something too
             if machine.accounts is not accounts and not self._user(caller).has_rights_of(user):
                 raise NotReady("the user's rights changed during the request")
+            if machine.bucket_denials is not denials and list(row.needs(request)):
+                raise NotReady("the policy of a bucket changed during the request")
 
     async def _catch_up(self, caller: Caller) -> None:
         try:
@@ -214,9 +219,9 @@ class Guard:
         if caller.token:
             check_reach(caller.token, request)
 
-        if user.admin:
+        if user.admin and not (self._services.machine.bucket_denials.binding and _can_be_denied(caller, request)):
             return user, request
-        own = self._about_own_keys(caller, request) if row.for_own_keys else None
+        own = self._about_own_keys(caller, request) if row.for_own_keys and not user.admin else None
         if own is not None:
             return user, own
 
@@ -225,8 +230,9 @@ class Guard:
         user = user.in_request(caller.facts, self._services.wall_ms())
         asked = list(row.needs(request))
         is_direct = caller.gateway is None
-        outcome = await decide(self._services, user, asked, caller.facts, is_direct, is_public)
-        lacking = outcome.lacking or await denied_side_effect(self._services, user, request)
+        is_bound = not user.gateway or _can_be_denied(caller, request)
+        outcome = await decide(self._services, user, asked, caller.facts, is_direct, is_public, is_bound)
+        lacking = outcome.lacking or await denied_side_effect(self._services, outcome.principal, request)
         if lacking:
             named = {name_of(each) for _, each in asked if not isinstance(each, int | Chunks)}
             raise _refusal(outcome.principal, lacking, named)
@@ -325,6 +331,18 @@ def _is_failure(asked: ClientRequest, error: Exception) -> bool:
     return is_final or not (asked.is_proposed or type(asked.request) in BY_NAME)
 
 
+def _can_be_denied(caller: Caller, request: object) -> bool:
+    """Whether a bucket's Deny holds for this request of an admin or a gateway.
+
+    They can always read and replace the policy.  And outside a gateway they can always read, because gateways and
+    backups work with such keys: a policy must not stop a backup.
+    """
+    if isinstance(request, m.GetFolder | m.SetPublic):
+        return False
+    row = table.rights_of(type(request))
+    return caller.gateway is not None or (row.changes and not isinstance(request, OF_READERS))
+
+
 def _check_rank(user: Principal, rank: Rank) -> None:
     if user.admin or rank is Rank.GUEST:
         return
@@ -351,7 +369,7 @@ def _refusal(user: Principal, need: NamedNeed, named: set[str]) -> DFSError:
     what = "this file"
     if is_named:
         what = repr(name) if name else "files"
-    hint = "`dfs user why` names the statement that decides" if user.has_policies else ASK_ADMIN
+    hint = "`dfs user why` names the statement that decides" if user.has_policies or user.denials else ASK_ADMIN
     error = Denial(f"permission denied: {user.name} may not {verb} {what}", hint)
     error.actions = actions
     error.reason = user.reason(*need)

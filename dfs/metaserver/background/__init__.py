@@ -18,6 +18,7 @@
     node_admin.py          drains, removals and maintenance end; rebalancing
     user_keys.py           users' keys expire, and are sealed again after a rotation
     warnings.py            alarms about healing
+    unclear_rights.py      for those warnings: rules and denials that keep a former meaning
     feed_readers.py        alarms about mirrors, and about the targets of bucket notifications
     housekeeping.py        uploads expire, events are recorded
     clock.py               cluster time goes on; the wall time is recorded and checked

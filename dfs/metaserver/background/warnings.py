@@ -1,7 +1,8 @@
 """Raises the alarms about healing and about the machines.
 
 They cover chunks with a single copy and no place for another, stuck drains, servers that do not reach one another,
-replaced folders, folders that `dfs serve` cannot use, half moved buckets, lack of memory, and split brain.
+replaced folders, folders that `dfs serve` cannot use, half moved buckets, lack of memory, split brain, and rights
+that keep a former meaning.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from dfs.metaserver.background.unclear_rights import weak_denials, wide_rules
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import ProblemKind, ReportDisks
 from dfs.protocol.values import NodeState
@@ -19,6 +21,8 @@ REPORT_LIFETIME = 60.0  # seconds for which a report of `dfs serve` counts; an i
 async def round(leader: Leader) -> bool:
     for kind, find in FINDERS.items():
         leader.services.alarms.replace(kind, find(leader))
+    rules = wide_rules(leader.services.machine.accounts)
+    leader.services.alarms.replace(ProblemKind.WIDE_RULE, rules, dict.fromkeys(rules, ""))  # they may name any folder
     sources = await leader.half_moved.read_stale()
     if leader.active:
         moves = {name: f"the bucket {name[:-1]} is half moved from {url}" for name, url in sources.items()}
@@ -120,7 +124,8 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.READ_ONLY_MOUNT: partial(_failed_starts, is_read_only=True),
     ProblemKind.MEMORY: _shortages,
     ProblemKind.SPLIT_BRAIN: _split_brains,
+    ProblemKind.WEAK_DENY: lambda leader: weak_denials(leader.services.machine.bucket_denials),
 }
 """For each kind of alarm, the function that returns its messages by subject."""
 
-ALARMS = (*FINDERS, ProblemKind.HALF_MOVED)
+ALARMS = (*FINDERS, ProblemKind.HALF_MOVED, ProblemKind.WIDE_RULE)

@@ -13,7 +13,7 @@ from dfs.protocol.messages import Alarm, ProblemKind
 
 Key = tuple[ProblemKind, str]
 
-OF_FOLDERS = (ProblemKind.HALF_MOVED, ProblemKind.EVENTS_LOST)
+OF_FOLDERS = (ProblemKind.HALF_MOVED, ProblemKind.EVENTS_LOST, ProblemKind.WEAK_DENY)
 """The kinds whose subject is a top folder.  Only those who may see that folder get such an alarm."""
 
 _log = Logger()

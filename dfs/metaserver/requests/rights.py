@@ -13,7 +13,7 @@ from dfs.protocol.audit_lines import Line
 from dfs.protocol.errors import FileNotFound, PermissionDenied
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, cut
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS
+from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS, OF_POLICY
 from dfs.protocol.messages.rights import ANY, FEED, Below, Listing, Need, each_of
 from dfs.protocol.rights.evaluation import Principal
 
@@ -33,8 +33,6 @@ class RightsRequests:
             principal = await self._principal(request) if request.user else user.unsettled
         except PermissionDenied as error:
             return m.Decision(False, error.message.removeprefix("permission denied: "))
-        if principal.admin:
-            return m.Decision(True, f"{principal.name} is an admin")
 
         actions = request.actions & ALL_ACTIONS
         services = self._services
@@ -46,12 +44,16 @@ class RightsRequests:
 
         principal = principal.in_request(request.facts, services.wall_ms())
         outcome = await decide(services, principal, asked, request.facts, is_direct=False, is_public=True)
+        if principal.admin and (outcome.lacking is None or not actions & ~OF_POLICY):
+            return m.Decision(True, f"{principal.name} is an admin")
         need = outcome.lacking or (outcome.needs or [(actions, request.name)])[0]
         if user.admin or principal.allows(ANY, Below(top_folder(request.name))):  # as for the bucket's settings
             reason = outcome.principal.reason(*need)
         else:  # a bucket's policy may hold a secret, such as a Referer
             is_own = outcome.lacking or principal.allows(*need)
             reason = principal.reason(*need) if is_own else "the bucket policy allows it"
+            if outcome.lacking and principal.allows(*need):
+                reason = "the bucket policy denies it"
         return m.Decision(outcome.lacking is None, cut(reason, MAX_REASON_TEXT))
 
     async def _principal(self, request: m.CheckAccess) -> Principal:

@@ -13,6 +13,7 @@
     multipart     reading multipart uploads, parts and recipes
     audit         reading the audit log of changes
     accounts      users and their keys in memory
+    bucket_denials  the Deny statements of bucket policies in memory
     principals    what named policies give a user, and leave to a key
     visible       reading for the check of rights: names of file ids, listings within prefixes
     history       reading the past: moments, versions, snapshots, the feed

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_7
+from dfs.protocol.levels import LEVEL_7, LEVEL_10
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.patterns import OWN_NAME, escaped
 from dfs.protocol.values import Name
@@ -95,6 +95,7 @@ STORED_ACTIONS = 2 * Action.STAT.value - 1
 PAST = _actions("HISTORY RESTORE STAT_PAST")
 ATTRIBUTES = _actions("GET_ATTRIBUTES GET_VERSION_ATTRIBUTES")
 ON_OBJECTS = (Action.LIST_VERSIONS.value - 1 - Action.LIST.value) | ATTRIBUTES | PAST | _actions("STAT SET_HOLD")
+OF_POLICY = (Action.GET_PUBLIC | Action.PUT_PUBLIC | Action.DELETE_PUBLIC).value  # no bucket denies them to an admin
 LISTINGS = _actions("LIST LIST_VERSIONS LIST_UPLOADS")
 MANAGING = _actions("BYPASS PUT_HOLD PUT_VERSIONING PUT_LOCKING PUT_PUBLIC DELETE_PUBLIC")
 _OF_ANY_RIGHT = _actions(
@@ -212,6 +213,7 @@ class NamedPolicy:
     text: Annotated[str, Text(MAX_POLICY_TEXT)] = ""
     origin: Origin = ""
     statements: Statements = ()
+    has_star: Annotated[bool, Since(LEVEL_10)] = False  # as in a Rule, if it was made of rules
 
     def for_user(self, name: str) -> NamedPolicy:
         """A copy of the policy with ``name`` in place of OWN_NAME, and without its text."""
@@ -224,7 +226,7 @@ class NamedPolicy:
 
     def means(self, other: NamedPolicy) -> bool:
         """Whether this policy allows and denies the same as the other."""
-        return evolve(self, name="", text="", origin="") == evolve(other, name="", text="", origin="")
+        return evolve(self, name=other.name, text=other.text, origin=other.origin, has_star=other.has_star) == other
 
 
 BUILT_IN = {

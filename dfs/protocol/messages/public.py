@@ -8,7 +8,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_7
+from dfs.protocol.levels import LEVEL_7, LEVEL_10
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import Statement, Statements
 from dfs.protocol.messages.users import MAX_RULES as _MAX_RULES
@@ -36,11 +36,19 @@ def merged(rules: Iterable[Rule]) -> tuple[Rule, ...]:
 class PublicPolicy:
     """A bucket's policy for public access.  Rules whose prefixes are whole names, or ``statements`` where rules cannot
     express the policy.  ``text`` is the S3 policy that they were made from, if any.
+
+    :ivar binds_keys: its denials hold for every key, as at Amazon.  Without this they limit only what the bucket makes
+        public, as at MinIO and up to 0.7.0.
     """
 
     rules: PublicRules = ()
     text: Annotated[str, Text(MAX_POLICY)] = ""
     statements: Statements = ()
+    binds_keys: Annotated[bool, Since(LEVEL_10)] = False
+
+    @property
+    def denials(self) -> tuple[Statement, ...]:
+        return tuple(each for each in self.statements if each.denies)
 
 
 class PublicBlock(enum.IntFlag):

@@ -82,6 +82,8 @@ class ProblemKind(enum.StrEnum):
     MIRROR = "mirror"  # its name
     EVENTS_LATE = "events-late"  # the name of the target
     EVENTS_LOST = "events-lost"  # the top folder
+    WIDE_RULE = "wide-rule"  # "user NAME", "policy NAME" or "key ID"
+    WEAK_DENY = "weak-deny"  # the top folder
     PROVIDER = "provider"  # the name of the OpenID Connect provider
     OTHER = "other"  # an alarm of a newer release
 

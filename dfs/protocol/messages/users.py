@@ -8,7 +8,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import (
     MANAGING,
@@ -60,10 +60,15 @@ class Right(enum.IntFlag):
 
 @record
 class Rule:
-    """A rule of a user: it gives rights, a sum of :class:`Right`, to all names that begin with ``prefix``."""
+    """A rule of a user: it gives rights, a sum of :class:`Right`, to all names that begin with ``prefix``.
+
+    :ivar has_star: the prefix is no folder, and was written with a ``*``.  Up to 0.7.0 that could be left out, so such
+        a prefix without this mark may have been meant as a folder.
+    """
 
     prefix: Name
     rights: U8
+    has_star: Annotated[bool, Since(LEVEL_10)] = False
 
 
 @record

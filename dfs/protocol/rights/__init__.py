@@ -4,6 +4,7 @@
 
     evaluation    decides what a principal may do, and which statement says so
     statements    converts rules and permits to statements and back; checks and formats statements
+    rules         formats the rules of users
     conditions    the operators and keys of conditions
     actions       the names of S3's actions
     side_effects  the actions of a request that need no Allow, but that a Deny refuses

@@ -1,8 +1,8 @@
 """Policy evaluation: decides whether a principal may do an action, and which statement says so.
 
 Rights come in layers: those of the user, the policy of the key, and that of the session.  Each layer must allow an
-action, and none may deny it.  Failing that, the statements of a bucket may allow it.  Their denials limit only what the
-bucket gives, as at MinIO.
+action, and none may deny it.  Failing that, the statements of a bucket may allow it.  A bucket's denials hold for every
+key, admins' too, as at Amazon.  Those of a policy without ``binds_keys`` limit only what the bucket gives, as at MinIO.
 
 A condition whose value is not known fails in an Allow and holds in a Deny.
 
@@ -65,10 +65,14 @@ class Visible(NamedTuple):
 
 
 class _Rule:
-    """A policy statement whose patterns and conditions are parsed for evaluation."""
+    """A policy statement whose patterns and conditions are parsed for evaluation.
 
-    def __init__(self, statement: Statement) -> None:
+    :param folder: the top folder to which it is confined, if it is a bucket's.
+    """
+
+    def __init__(self, statement: Statement, folder: str = "") -> None:
         self.statement = statement
+        self.folder = folder
         self.denies = statement.denies
         self.actions = statement.actions
         self.patterns = [*map(Pattern, statement.patterns)]
@@ -78,6 +82,8 @@ class _Rule:
 
     def names(self, name: str, scope: _Scope = _Scope.ITSELF) -> bool:
         """Whether the statement's resources include this name, or the names below it that ``scope`` asks for."""
+        if self.folder and not name.startswith(self.folder):
+            return scope is _Scope.ALL_BELOW and self.folder.startswith(name) and self.names(self.folder, scope)
         if scope is _Scope.ITSELF:
             if self.prefixes is not None:
                 return name.startswith(self.prefixes)
@@ -117,11 +123,14 @@ class _Rule:
 
 
 class Rules:
-    """One layer of statements (of a user, key, session or bucket), parsed for evaluation."""
+    """One layer of statements (of a user, key, session or bucket), parsed for evaluation.
 
-    def __init__(self, layer: Layer) -> None:
+    :param folder: the top folder to which a layer of denials is confined, even where they have a NotResource.
+    """
+
+    def __init__(self, layer: Layer, folder: str = "") -> None:
         self.layer = layer
-        self.all = [*map(_Rule, layer.statements)]
+        self.all = [_Rule(each, folder) for each in layer.statements]
         self.active = self.all
         self.conditional = [rule for rule in self.all if any(test.is_of_request for test in rule.tests)]
         self.uses_tags = any(each.key.startswith(TAG) for rule in layer.statements for each in rule.conditions)
@@ -217,6 +226,26 @@ class Principal:
         principal.uses_tags |= any(each.uses_tags for each in public.values())
         return principal
 
+    def denied_by(self, buckets: Iterable[Rules], facts: Facts | None, wall_ms: int) -> Principal:
+        """A copy of this principal for one request, for which the denials of these buckets hold too.  It is this
+        principal itself if the request meets the conditions of none.  Call :meth:`in_request` first.
+        """
+        values = values_of(facts, self.unique_name, wall_ms)
+        denials = [rule for each in buckets for rule in each.settled(values).active]
+        if not denials:
+            return self
+
+        first = copy(self.layers[0])
+        first.all = [*first.all, *denials]
+        first.active = [*first.active, *denials]
+        first.uses_tags |= any(test.condition.key.startswith(TAG) for rule in denials for test in rule.tests)
+        return Principal(self.user, (first, *self.layers[1:]), self.unique_name)
+
+    @property
+    def is_unlimited(self) -> bool:
+        """Whether this is an admin to whom no bucket denies anything."""
+        return self.admin and not self.denials
+
     def in_listing(self, visible: Visible) -> Principal:
         principal = copy(self)
         principal._visible = visible
@@ -229,7 +258,7 @@ class Principal:
 
     def allows(self, actions: int, subject: Named) -> bool:
         """Whether at least one of these actions is allowed on the subject."""
-        if self.admin:
+        if self.admin and not self.denials & actions:
             return True
 
         listings = actions & (LISTINGS | _LISTEN if isinstance(subject, Listing) else LISTINGS)
@@ -306,7 +335,7 @@ class Principal:
 
     def listing(self, actions: int, asked: Listing) -> Visible:
         """The names that this principal sees in a listing that needs one of these actions."""
-        if self.admin:
+        if self.admin and not self.denials & actions:
             return Visible()
         if folder := top_folder(asked.prefix):
             is_denied = self.denials & actions and self.denies(actions, folder, _listing_values(asked))
@@ -427,6 +456,8 @@ def _as_evaluated(actions: int, subject: Named) -> tuple[str, _Scope, Values]:
 
 
 def _spans_folders(rule: _Rule) -> bool:
+    if rule.folder:
+        return False
     return rule.statement.is_negated or not all(top_folder(each.beginning) for each in rule.patterns)
 
 

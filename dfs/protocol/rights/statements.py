@@ -20,6 +20,7 @@ from dfs.protocol.messages.permits import (
     actions_of,
     joined,
 )
+from dfs.protocol.messages.public import PublicPolicy
 from dfs.protocol.messages.users import MAX_RULE_BYTES
 from dfs.protocol.patterns import OWN_NAME, Pattern, escaped
 from dfs.protocol.rights.actions import action_names
@@ -118,7 +119,7 @@ def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
 
 def of_public(public: Public, folder: str) -> Iterator[Statement]:
     """The statements by which a bucket's policy and ACL give access to everyone, as far as they are in force."""
-    label = f"the bucket policy of {folder[:-1][:100]}"
+    label = _label_of_bucket(folder)
     publishable = public_actions(Right.ALL)
     for each in of_policy(NamedPolicy("", statements=public.statements), label):
         yield Statement(
@@ -126,6 +127,16 @@ def of_public(public: Public, folder: str) -> Iterator[Statement]:
         )
     for rule in public.plain_rules(folder):
         yield from _by_prefix(False, public_actions(rule.rights), escaped(rule.prefix), label)
+
+
+def binding_denials(policy: PublicPolicy, folder: str) -> tuple[Statement, ...]:
+    """The statements of a bucket's policy that hold for every key.  No public access block suspends them."""
+    denials = policy.denials if policy.binds_keys else ()
+    return tuple(of_policy(NamedPolicy("", statements=denials), _label_of_bucket(folder)))
+
+
+def _label_of_bucket(folder: str) -> str:
+    return f"the bucket policy of {folder[:-1][:100]}"
 
 
 def as_permits(statements: Iterable[Statement]) -> tuple[tuple[Permit, ...], tuple[Permit, ...], bool]:

@@ -241,8 +241,10 @@ class SettingsTests(GuideCase):
         """Make a bucket with three objects, and with this setting unless Python must set that."""
         region = {"CreateBucketConfiguration": {"LocationConstraint": "eu-west-1"}} if row is table.REGION else {}
         s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=row is table.LOCKING, **region)
-        if row in (table.POLICY, table.BLOCK):
+        if row in (table.POLICY, table.BLOCK) and s3 is self.minio_s3:
             s3.put_bucket_policy(Bucket=bucket, Policy=public_policy(bucket))
+        elif row in (table.POLICY, table.BLOCK):  # at dfs the denial would hold for the import's key too
+            s3.put_bucket_policy(Bucket=bucket, Policy=policy(statement("GetObject", f"{bucket}/a", Principal="*")))
 
         if row in BY_S3:
             operation, arguments = BY_S3[row]

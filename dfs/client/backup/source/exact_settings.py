@@ -59,8 +59,10 @@ def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, An
     now = settings.public
     if before == now:
         return document_of(evolve(present, settings=settings), folder)
-    denials = dict.fromkeys(each for each in (*now.statements, *before.statements) if each.denies)
-    private = m.Public(m.PublicPolicy(statements=tuple(denials)[:MAX_STATEMENTS]), block=now.block)
+    denials = dict.fromkeys((*now.policy.denials, *before.policy.denials))
+    binds_keys = bool(denials) and (now.policy.binds_keys or before.policy.binds_keys)
+    policy = m.PublicPolicy(statements=tuple(denials)[:MAX_STATEMENTS], binds_keys=binds_keys)
+    private = m.Public(policy, block=now.block)
     narrowed = document_of(evolve(present, settings=evolve(settings, public=private)), folder)
     return narrowed | {NARROWED: bool(now.rules(folder))}
 
@@ -85,9 +87,9 @@ async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplie
     # A policy may be stored that a block keeps out of force.  It must not be in force for a moment.
     if in_force := public.block & (PublicBlock.ACLS | PublicBlock.POLICIES) & ~own_public.block:
         await client.users.set_public_block(folder, own_public.block | in_force)
-    # Denials also limit users, so they hold from the first file.
+    # Denials limit what is public from the first file.  They bind keys only at the end, or they would stop the restore.
     if denials.statements and own_policy is None:
-        await client.users.set_public_policy(folder, denials)
+        await client.users.set_public_policy(folder, evolve(denials, binds_keys=False))
     # The default lock comes last, or each file would get a new one in place of its own.
     if saved.settings.locking is not None and own.settings.locking is None:
         await client.versions.enable(folder)
@@ -97,8 +99,9 @@ async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplie
 
 
 def _denials_of(policy: m.PublicPolicy) -> m.PublicPolicy:
-    denials = tuple(each for each in policy.statements if each.denies)
-    return policy if denials == table.granted_by(policy) else m.PublicPolicy(statements=denials)
+    if policy.denials == table.granted_by(policy):
+        return policy
+    return m.PublicPolicy(statements=policy.denials, binds_keys=policy.binds_keys)
 
 
 async def set_last(
@@ -125,7 +128,10 @@ async def _set_rows(
     for row in rows:
         wanted = row.get(saved)
         present = row.get(own)
-        if wanted is None or wanted == present or (row is table.REDUNDANCY and wanted.automatic):
+        is_there = wanted == present
+        if row is table.POLICY and saved.settings.public.policy.binds_keys:
+            is_there &= own.settings.public.policy.binds_keys
+        if wanted is None or is_there or (row is table.REDUNDANCY and wanted.automatic):
             continue
         if _is_own(row, present):
             rest.own.append(row.title)

@@ -484,7 +484,7 @@ class RestoreTests(WholeCase):
         self.do(self.fs.folders.set_quota("a", 10**6))
         self.make_users()
         (denial,) = self.do(self.fs.users.policy("deny")).statements
-        policy = m.PublicPolicy(statements=(denial, evolve(denial, denies=False)))
+        policy = m.PublicPolicy(statements=(denial, evolve(denial, denies=False)), binds_keys=True)
         self.do(self.fs.users.set_public_policy("a/", policy, m.Right.ALL))
         self.round()
         words, mutate, seen = self.restore_words(), Context.mutate, []

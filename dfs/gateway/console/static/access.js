@@ -55,7 +55,7 @@ async function load() {
 
 const change = (action, body) => post(action, body).finally(load);
 const role = (user) => (user.admin ? "everything, as an admin" : user.gateway && "everything, as a gateway");
-const place = (rule) => (rule.prefix ? named(rule.prefix) : "all files");
+const place = ({ prefix }) => (prefix ? named(prefix.endsWith("/") ? prefix : `${prefix}*`) : "all files");
 const ruleFields = () => [
   field("Bucket or folder", { name: "folder", list: "buckets", placeholder: "empty: all files" }),
   choice("May", "rights", PRESETS),

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dfs.client.s3_formats.s3_metadata import properties_of, tags_of
 from dfs.protocol.messages import Action, FileInfo
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.permits import ON_OBJECTS
+from dfs.protocol.messages.permits import OF_POLICY, ON_OBJECTS
 from dfs.protocol.messages.rights import FEED, Below, Listing, Named, Tagged, name_of
 from dfs.protocol.patterns import overlap
 from dfs.protocol.rights.evaluation import Principal
@@ -39,6 +39,13 @@ def _may_listen(user: Principal, folder: str) -> bool:
     action = Action.LISTEN.value
     is_allowed = user.allows(action, Below(folder)) or user.allows(action, Listing(folder))
     return is_allowed and user.allows(FEED, Listing(folder))
+
+
+def is_denied(user: Principal, action: int, subject: Tagged) -> bool:
+    """Whether a statement denies this action on the object or on its bucket.  An admin can always see the policy."""
+    if user.admin and action & OF_POLICY:
+        return False
+    return user.forbids(action, subject) or user.forbids(action, top_folder(subject.name))
 
 
 def may_view(user: Principal, action: int, subject: Named) -> bool:
