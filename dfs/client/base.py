@@ -38,7 +38,7 @@ from dfs.client.context.shared_memory import SharedMemory
 from dfs.client.download.chunk_map import ChunkMap, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
 from dfs.client.errors import BadRequest
-from dfs.client.folders import Folder, Folders, matching, one_level
+from dfs.client.folders import Folder, Folders, has_contents, is_marker, matching, one_level
 from dfs.client.many_files.trees import Trees
 from dfs.client.names import check_name, check_parallel
 from dfs.client.parts.multipart import Multipart, condition
@@ -336,14 +336,24 @@ class BaseClient:
         )
 
     async def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
-        """Rename a file in one step.  At no time does it have both names, or neither.  A name that ends in ``/`` is
-        the marker of a folder, as in S3.  ``fs.folders.rename`` moves the files in it.
+        """Rename a file in one step.  At no time does it have both names, or neither.
 
         :param replace: a file that has that name already is deleted with the same step.  So a name can get new
             content at once: upload it under another name, then rename it.
         :raises FileNotFound: there is no file ``name``.
         :raises FileExists: ``target`` is there, and not to be replaced.
+        :raises BadRequest: ``name`` is a folder with files in it.  ``fs.folders.rename`` moves those.
         """
+        await self._refuse_folder(name, "fs.folders.rename moves a folder")
+        return await self._rename(name, target, replace=replace)
+
+    async def _refuse_folder(self, name: str, hint: str) -> None:
+        """Raises BadRequest for the marker of a folder that has files, which would stay behind."""
+        check_name(name)
+        if name.endswith("/") and is_marker(await self.stat(name)) and await has_contents(self.list, name):
+            raise BadRequest(f"{name!r} is a folder with files in it", hint)
+
+    async def _rename(self, name: str, target: str, *, replace: bool) -> FileInfo:
         check_name(name)
         check_name(target)
         info = await self._context.mutate(
@@ -355,8 +365,14 @@ class BaseClient:
 
     async def copy(self, /, name: str | Source, target: str, **options: Any) -> FileInfo:
         """Copy a file, or a range of it, without moving any bytes.  ``options`` are those of :meth:`compose`.
-        ``fs.trees.rename`` with ``keep`` copies a folder.
+
+        :raises BadRequest: ``name`` is a folder with files in it.  ``fs.trees.rename`` with ``keep`` copies those.
         """
+        if isinstance(name, str):
+            await self._refuse_folder(name, "fs.trees.rename with keep=True copies a folder")
+        return await self._copy(name, target, **options)
+
+    async def _copy(self, /, name: str | Source, target: str, **options: Any) -> FileInfo:
         return await self.compose([name], target, **options)
 
     async def compose(
@@ -590,7 +606,7 @@ class BaseClient:
     @property
     def trees(self) -> Trees:
         """The calls that upload, download, delete or rename many files at once."""
-        return Trees(self._requests, self.list, self.delete, self.rename, self.copy)
+        return Trees(self._requests, self.list, self.delete, self._rename, self._copy)
 
     # ---- looking after it ------------------------------------------------------------------
 

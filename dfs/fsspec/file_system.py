@@ -564,7 +564,8 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 self.makedirs(target, exist_ok=True)
                 return
             with suppress(FileNotFound):  # a folder with files in it needs no marker
-                self._client.rename(under(source), under(target), replace=True)
+                self._client.compose([under(source)], under(target), replace=True)  # its files move by themselves
+                self._client.delete(under(source))
 
     def mv(self, path1: str, path2: str, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any) -> None:
         """Rename files: each in one step, but those of a folder one after the other.
