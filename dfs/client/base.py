@@ -190,6 +190,11 @@ class BaseClient:
         """The login that was given or found, or None for a guest."""
         return self._context.search.login
 
+    @property
+    def state_folder(self) -> str:
+        """The folder of this machine in which interrupted uploads and finished syncs are remembered."""
+        return self._context.state_folder
+
     def change_login(self, login: Login) -> None:
         """Switch to another login, so that a long-running program can outlive its first key."""
         context = self._context
@@ -473,7 +478,7 @@ class BaseClient:
         *,
         parallel: int = DOWNLOAD_PARALLEL,
         force: bool = False,
-        sync: bool = False,
+        sync: bool = True,
         progress: Observer | None = None,
     ) -> DownloadResult:
         """Download a file and verify it, into a path or to a coroutine function that takes its bytes in order.
@@ -482,8 +487,8 @@ class BaseClient:
         some of its bytes were given away already.
 
         :param force: overwrite an existing file.
-        :param sync: make the file and its name durable before this returns.  Without it, a power cut soon afterwards
-            can leave the local file incomplete.  Use it if you are going to delete the file in the cluster.
+        :param sync: make the file and its name durable before this returns.  With False, a power cut soon afterwards
+            can leave the local file incomplete.
         :raises FileNotFound, OutputExists, LocalFileError, ChunkUnreadable, Unavailable:
         """
         check_name(name)

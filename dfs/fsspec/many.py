@@ -7,16 +7,22 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from dfs.client import api, blocking
-from dfs.client.errors import FileNotFound
+from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.folders import under
 from dfs.client.many_files.in_flight import MAX_BYTES, Budget, Window
+from dfs.client.many_files.local_names import check_paths
 from dfs.client.many_files.many import Ended, Pair
-from dfs.client.many_files.trees import PARALLEL_FILES
+from dfs.client.many_files.trees import PARALLEL_FILES, make_folder
 from dfs.client.progress import Observer, Progress
 from dfs.client.threaded.reactor_thread import reactor_thread
+from dfs.disk.errors import DiskError
+from dfs.disk.real import RealDisk
+from dfs.protocol.values import Properties
 
 
 def observer_of(callback: Any) -> Observer:
@@ -50,6 +56,19 @@ def put_together(client: blocking.BlockingClient, paths: Mapping[str, str], call
     client.trees.upload([Pair(path, name) for name, path in paths.items()], ended, replace=True)
 
 
+def _make_folders(client: blocking.BlockingClient, names: Mapping[str, str]) -> None:
+    """Make the folders that these local paths lie in.  One that is fetched itself gets the mode of its marker."""
+    for folder in sorted({os.path.dirname(path) for path in names}):
+        mode = 0
+        if names.get(folder) and not os.path.exists(folder):
+            with suppress(FileNotFound, PermissionDenied):
+                mode = (client.stat(under(names[folder])).properties or Properties()).mode
+        try:
+            make_folder(RealDisk(), folder, mode)
+        except DiskError as error:
+            raise OSError(error.errno, error.reason, folder) from error
+
+
 def get_together(
     client: blocking.BlockingClient, pairs: Sequence[tuple[str, Any]], callback: Any
 ) -> list[tuple[str, Any]]:
@@ -57,8 +76,9 @@ def get_together(
 
     Returns the pairs whose name is no file, such as folders.  They are left to the caller.
     """
-    for folder in {os.path.dirname(os.path.abspath(path)) for _, path in pairs}:
-        os.makedirs(folder, exist_ok=True)
+    names = {os.path.abspath(path): name for name, path in pairs}
+    check_paths(RealDisk(), names)
+    _make_folders(client, names)
     budget = Budget(PARALLEL_FILES)
     window = Window(reactor_thread().reactor, PARALLEL_FILES)
 

@@ -7,7 +7,7 @@ import os
 import posixpath
 import stat as modes
 import sys
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, BinaryIO
@@ -36,9 +36,12 @@ from dfs.cli.files.tally import Tally, at_once, or_how_to_go_on
 from dfs.cli.output import Bar, print_json, printable, speed
 from dfs.client.api import Client
 from dfs.client.download.download import DOWNLOAD_PARALLEL
-from dfs.client.errors import FileNotFound, OutputExists
+from dfs.client.errors import FileNotFound, LocalFileError, OutputExists
 from dfs.client.folders import under
+from dfs.client.many_files.local_names import LocalNames
 from dfs.client.many_files.walk import local_kind
+from dfs.disk.real import RealDisk
+from dfs.protocol.messages import FileInfo
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.memory import keep_freed_memory
 from dfs.runtime.options import PARALLEL
@@ -137,7 +140,7 @@ async def download_one(
         out if stream is None else to_stream(stream, threads),
         parallel=settings[PARALLEL] or DOWNLOAD_PARALLEL,
         force=options.force,
-        sync=options.sync,
+        sync=options.sync is not False,
         progress=bar,
     )
     bar.end()
@@ -171,7 +174,7 @@ async def download_many(
         told=tally.ended,
         parallel=at_once(options, settings),
         force=options.force,
-        sync=options.sync,
+        sync=options.sync is not False,
         skip_same=options.skip_same,
         progress=bar,
     )
@@ -180,9 +183,25 @@ async def download_many(
         if not tally.counts and not await is_folder(client, name):
             raise nothing_below(name)
         return tally.finish(f"{printable(under(name))} to {printable(out)}")
-    for folder, found in await groups(client, options, move.sources, tally, move.target):
-        await or_how_to_go_on(fetch(folder, out or ".", files=found))
+    grouped = await groups(client, options, move.sources, tally, move.target)
+    taken = LocalNames(RealDisk(), threads, os.path.abspath(out or "."))
+    for folder, found in grouped:
+        wanted = found if len(grouped) == 1 else unclaimed(found, folder, taken, tally)
+        await or_how_to_go_on(fetch(folder, out or ".", files=wanted))
     return tally.finish(f"{printable(names.title(move.sources))} to {printable(out or 'this folder')}")
+
+
+async def unclaimed(
+    found: AsyncIterator[FileInfo], folder: str, taken: LocalNames, tally: Tally
+) -> AsyncIterator[FileInfo]:
+    """The files of one source folder, without those whose name the local disk takes for one from another source."""
+    async for info in found:
+        try:
+            await taken.claim(info.name.removeprefix(folder).partition("/")[0])
+        except LocalFileError as error:
+            tally.failed(info.name, error)
+        else:
+            yield info
 
 
 async def is_whole(client: Client, options: argparse.Namespace, name: str, out: str) -> bool:
@@ -276,9 +295,8 @@ def _download_flags(parser: Parser) -> None:
     parser.add_argument("-f", "--force", action="store_true", help="overwrite existing files")
     parser.add_argument(
         "--sync",
-        action="store_true",
-        help="wait until the files are on disk. Without it, a power cut soon afterwards may damage them, "
-        "so use it before you delete them from the cluster",
+        action=argparse.BooleanOptionalAction,
+        help="wait until the files are on disk, which is the default. With --no-sync, a power cut may damage them",
     )
     flags.read_from(parser)
     at_flags(parser)

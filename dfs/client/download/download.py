@@ -4,9 +4,8 @@ The temporary file lies beside the target, named after the file's id, so that a
 download that was killed finds it again: each chunk in it is hashed, what matches
 is kept, the rest is fetched (S41).  A file is immutable, so its id is enough.
 
-The bytes are verified and written before the name is given, but not synced unless that is asked
-for: the cluster still has them.  What a killed process wrote the kernel keeps; what a power cut
-took may be missing under the final name.
+The bytes are verified and synced before the file gets its time and name, so a power cut leaves no
+file that looks whole and is not.  Until then only its owner may read a file that has a mode of its own.
 
 To a stream (stdout) chunks are fetched ahead in parallel and written in order.
 """
@@ -20,7 +19,9 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from stat import S_IFREG
 
+from attrs import evolve
 from zope.interface import implementer
 
 from dfs.client.context import Context
@@ -30,8 +31,8 @@ from dfs.client.download.prefetch import STALL_TIMEOUT, Borrow, InMemory, Prefet
 from dfs.client.download.read import read_into
 from dfs.client.errors import ChunkUnreadable, FileGone, LocalFileError, OutputExists
 from dfs.client.progress import Meter
-from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, SyncFailed
-from dfs.disk.interfaces import IDisk, IDiskFile, IDiskLock
+from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly, SyncFailed
+from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock
 from dfs.protocol.messages import ChunkInfo, FileInfo
 from dfs.protocol.values import Properties
 from dfs.runtime.byte_semaphore import ByteSemaphore
@@ -96,29 +97,49 @@ class NoLock:
         """Do nothing: no lock was taken."""
 
 
+def final_properties(stored: Properties | None, replaced: FileStat | None) -> Properties:
+    """The time and mode for a download.  Without a stored mode it takes that of the file that it replaces.  The mode 0
+    leaves it to the umask.
+    """
+    stored = stored or Properties()
+    return evolve(stored, mode=replaced.mode or S_IFREG) if replaced and not stored.mode else stored
+
+
 def restore_properties(disk: IDisk, path: str, properties: Properties | None) -> None:
-    """Give a downloaded file its stored modification time and mode, if the file system allows that.  Blocks."""
+    """Give a downloaded file its modification time and mode, if the file system allows that.  Blocks."""
     if properties is not None:
-        with suppress(DiskError):  # FAT has no permissions, and some file systems let nobody set them
-            disk.restore(path, properties.modified_ns, properties.mode)
+        with suppress(DiskError):  # FAT has no permissions
+            disk.restore(path, 0, properties.mode)
+        with suppress(DiskError):  # some file systems let nobody set the time
+            disk.restore(path, properties.modified_ns, 0)
 
 
-def lock_partial(disk: IDisk, path: str) -> IDiskLock:
-    """Keep other downloads off the temporary file.  Blocks; raises Locked."""
+def sync_folder(disk: IDisk, folder: str) -> None:
+    """Make the names in a folder durable.  Blocks; raises DiskError."""
+    with suppress(ReadOnly):  # a drop box may be written but not read, so nobody but its owner can sync it
+        disk.sync_folder(folder)
+
+
+def lock_partial(disk: IDisk, path: str, private: bool = True) -> IDiskLock:
+    """Make the temporary file, and keep other downloads off it.  Blocks; raises Locked.
+
+    :param private: only its owner may read it.  Otherwise it gets the mode that the umask gives.
+    """
     try:
-        return disk.lock(path, private=False)
+        return disk.lock(path, private=private)
     except DiskError as error:
         if error.errno not in NO_LOCKS:
             raise
         return NoLock()
 
 
-def check_replaceable(disk: IDisk, path: str) -> None:
+def check_replaceable(disk: IDisk, path: str) -> FileStat:
     """Refuse to replace a folder, a pipe or a device, even with --force.  Blocks; raises OutputExists."""
     stat = disk.stat(path)
     if stat.is_folder or stat.is_stream:
         what = "a folder" if stat.is_folder else "a pipe or a device"
         raise OutputExists(f"{path} is {what}", "name another file to write with --out")
+    return stat
 
 
 class FileDownload:
@@ -149,12 +170,14 @@ class FileDownload:
     async def run(self, parallel: int) -> None:
         """Download the file.  Raises LocalFileError, OutputExists, ChunkUnreadable, or a metadata server's error."""
         try:
-            await self._check_target()
+            properties = final_properties(self._info.properties, await self._check_target())
             known = await self._threads.run(self._disk.exists, self._partial)
             # The lock comes before the file is opened: whoever holds it has the file that bears the name.
-            lock = await self._threads.run(lock_partial, self._disk, self._partial)
+            lock = await self._threads.run(lock_partial, self._disk, self._partial, bool(properties.mode))
             try:
-                await self._fill(parallel, known)
+                if known and properties.mode:  # an earlier download may have had no reason to hide it
+                    await self._threads.run(restore_properties, self._disk, self._partial, Properties(mode=0o600))
+                await self._fill(parallel, known, properties)
             finally:
                 lock.release()
         except Locked as error:
@@ -165,7 +188,7 @@ class FileDownload:
         except DiskError as error:
             raise unwritable(self._path, error) from error
 
-    async def _fill(self, parallel: int, known: bool) -> None:
+    async def _fill(self, parallel: int, known: bool, properties: Properties) -> None:
         """Fetch every chunk into the temporary file, and rename that.  With ``sync`` each step is durable before the
         next.
         """
@@ -191,17 +214,19 @@ class FileDownload:
         finally:
             file.close()
         await self._check_target()
-        await self._threads.run(restore_properties, self._disk, self._partial, self._info.properties)
+        await self._threads.run(restore_properties, self._disk, self._partial, properties)
         await self._threads.run(self._disk.rename, self._partial, self._path)
         if self._sync:
-            await self._threads.run(self._disk.sync_folder, posixpath.dirname(self._path))
+            await self._threads.run(sync_folder, self._disk, posixpath.dirname(self._path))
 
-    async def _check_target(self) -> None:
+    async def _check_target(self) -> FileStat | None:
+        """Returns the file that will be replaced, if there is one.  Raises OutputExists."""
         if not await self._threads.run(self._disk.exists, self._path):
-            return
-        await self._threads.run(check_replaceable, self._disk, self._path)
+            return None
+        replaced: FileStat = await self._threads.run(check_replaceable, self._disk, self._path)
         if not self._force:
             raise OutputExists(f"{self._path} exists already", "choose another --out, or overwrite it with --force")
+        return replaced
 
     async def _work(self, file: IDiskFile, chunks: ChunkWalk, known: bool) -> None:
         while (part := await chunks.take()) is not None:

@@ -4,6 +4,7 @@ Files are taken as they are found and reported as they end; no list of them is k
 the others go on, unless the cluster itself does not answer any more.
 
 At most ``parallel`` files are in flight, and :mod:`dfs.client.many_files.in_flight` bounds the larger ones further.
+Small files that are downloaded leave their place to others while they wait for the sync of their group.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from dfs.client.results import Pair as Pair
 from dfs.client.small.coalesce import Coalescer
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.transfer import get_small, open_small, read_local
-from dfs.client.small.write_files import Write, sync_file, write_files
+from dfs.client.small.write_files import MAX_GROUP, Write, sync_file, write_files
 from dfs.client.upload.begin import (
     REPLACE,
     UploadOptions,
@@ -43,11 +44,14 @@ from dfs.codec.record import record
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError, FileExists, FileNotFound, Unavailable
-from dfs.protocol.limits import MAX_BATCH, MAX_MEDIUM, MAX_SMALL, MAX_TOGETHER
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, MAX_TOGETHER
 from dfs.protocol.messages import ChunkInfo, FileInfo, GetFile, OpenedFile
 from dfs.protocol.values import NOTHING, Properties, file_digest
 from dfs.runtime.concurrency import gather
-from dfs.runtime.locks import Lock, locked
+from dfs.runtime.locks import Lock, Semaphore, locked
+
+GROUP_SECONDS = 0.5
+"""How long small files wait at most for others to share their sync."""
 
 OnFileDone = Callable[[Ended], None]
 PathOf = Callable[[FileInfo], Awaitable[str]]
@@ -304,6 +308,8 @@ class DownloadMany:
         self._parallel = parallel
         self._budget = Budget(parallel)
         self._window = Window(requests.context.runtime.reactor, parallel)
+        self._small_turns = Semaphore(parallel)
+        self._fetching = 0  # small files that have a turn, or wait for one
         self._is_beside = False  # a file came from this machine's disks, so no link limits the others
         self._ready: deque[tuple[FileInfo, str]] = deque()
         self._writes: Coalescer[Write, bool | DFSError] = Coalescer(
@@ -311,14 +317,16 @@ class DownloadMany:
             self._write_all,
             lambda write: None,
             lambda write: len(write.content),
-            MAX_TOGETHER,
-            MAX_BATCH,
-            2,
+            MAX_GROUP,
+            MAX_GROUP * MAX_SMALL,
+            ahead=lambda: 2 * MAX_GROUP if sync and self._fetching else 0,
+            linger=GROUP_SECONDS,
         )
 
     async def run(self) -> None:
         """Download all files.  Returns when the outcome of each has been reported."""
-        await gather(self._context.runtime.reactor, (self._work() for _ in range(self._parallel)))
+        workers = self._parallel + (2 * MAX_GROUP if self._sync else 0)  # one group gathers while another is synced
+        await gather(self._context.runtime.reactor, (self._work() for _ in range(workers)))
 
     async def _work(self) -> None:
         while (found := await locked(self._feeding, self._next)) is not None:
@@ -354,9 +362,13 @@ class DownloadMany:
         if info.size > MAX_SMALL:
             download = self._download_medium if info.size <= MAX_MEDIUM else self._download_large
             return await self._budget.holding(info.size, info.chunk_size, partial(download, info, path))
-        content = await self._content(info)
+        self._fetching += 1
+        try:
+            content = await locked(self._small_turns, partial(self._content, info))
+        finally:
+            self._fetching -= 1
         if content is None:
-            return await self._download_large(info, path)
+            return await locked(self._small_turns, partial(self._download_large, info, path))
         return await self._write(info, path, content)
 
     async def _download_medium(self, info: FileInfo, path: str) -> bool:
@@ -397,12 +409,8 @@ class DownloadMany:
         return await get_small(self._requests, info, opened.chunk)
 
     async def _write_all(self, writes: Sequence[Write]) -> Sequence[bool | DFSError]:
-        try:
-            done: list[bool | DFSError] = await self._context.runtime.threads.run(
-                write_files, self._context.disk, writes, self._sync
-            )
-        except DiskError as error:
-            raise LocalFileError(f"cannot write {error}", "check the disk") from error
+        context = self._context
+        done: list[bool | DFSError] = await context.runtime.threads.run(write_files, context.disk, writes, self._sync)
         return done
 
     async def _download_large(self, info: FileInfo, path: str, only: ChunkInfo | None = None) -> bool:

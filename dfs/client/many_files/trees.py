@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import suppress
 from functools import partial
 
 from dfs.client.errors import BadName, LocalFileChanged, LocalFileError
 from dfs.client.folders import is_marker, remove_emptied, under
+from dfs.client.many_files.local_names import LocalNames
 from dfs.client.many_files.many import DownloadMany, Ended, OnFileDone, Pair, UploadMany, next_of
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
@@ -34,6 +36,12 @@ PARALLEL_FILES = 16
 
 MAX_KNOWN_FOLDERS = 10_000
 """Local folders that are remembered as created and checked."""
+
+GROUP_AND_OTHER_BITS = 0o077
+"""The permissions of a folder that are carried.  Its owner keeps all, or nothing could be written into it."""
+
+USUAL_FOLDER_MODES = (0o055, 0o075)
+"""With these a folder needs no marker in the cluster."""
 
 
 class Trees:
@@ -98,7 +106,7 @@ class Trees:
         parallel: int = 16,
         force: bool = False,
         skip_same: bool = False,
-        sync: bool = False,
+        sync: bool = True,
         files: AsyncIterator[FileInfo] | None = None,
         progress: Observer | None = None,
         real_path: Callable[[str], str] = os.path.realpath,
@@ -106,7 +114,8 @@ class Trees:
         """Download and verify every file below a prefix, into the folder ``out``.  ``told`` is called with the outcome
         of each.
 
-        A name that would lead out of the folder is refused.  Each file has its name only when it is whole.
+        A name is refused if it would lead out of the folder, or if the disk takes it for another one of this call.
+        Each file has its name only when it is whole.
 
         :param force: overwrite files that are there; ``skip_same``: but not those with the same bytes.
         :param sync: each file is durable before ``told`` is called for it; see :meth:`dfs.client.api.Client.download`.
@@ -226,6 +235,22 @@ def relative_path(name: str, prefix: str) -> str:
     return relative
 
 
+def make_folder(disk: IDisk, folder: str, mode: int) -> None:
+    """Create a folder and its parents.  Blocks; raises DiskError.
+
+    :param mode: that of its marker, or 0.  A new folder takes the permissions of group and others from it.
+    """
+    shared = mode & GROUP_AND_OTHER_BITS
+    if not mode or shared in USUAL_FOLDER_MODES or disk.exists(folder):
+        disk.make_folders(folder, private=False)
+        return
+    disk.make_folders(posixpath.dirname(folder), private=False)
+    disk.make_folders(folder, private=True)
+    if shared and (made := disk.stat(folder).mode):
+        with suppress(OSError):  # FAT has no permissions
+            os.chmod(folder, made | shared)  # IDisk.restore would drop an inherited setgid bit
+
+
 class LocalFolder:
     """Gives paths below ``out`` for names that begin with ``prefix``, and makes their folders.
 
@@ -238,20 +263,21 @@ class LocalFolder:
         self._out = out
         self._prefix = prefix
         self._real_path = real_path
+        self._names = LocalNames(disk, threads, out)
         self._known: dict[str, None] = {}
 
     async def __call__(self, info: FileInfo) -> str:
         """The local path for a file, with its folder made.  Raises LocalFileError."""
-        if is_marker(info) and info.name == under(self._prefix):
-            path = folder = self._out
-        elif is_marker(info):
-            path = folder = posixpath.join(self._out, relative_path(info.name[:-1], self._prefix))
-        else:
-            path = posixpath.join(self._out, relative_path(info.name, self._prefix))
-            folder = posixpath.dirname(path)
+        path = self._out
+        if not (is_marker(info) and info.name == under(self._prefix)):
+            relative = relative_path(info.name[:-1] if is_marker(info) else info.name, self._prefix)
+            await self._names.claim(relative)
+            path = posixpath.join(self._out, relative)
+        folder = path if is_marker(info) else posixpath.dirname(path)
         if folder not in self._known:
             try:
-                await self._threads.run(self._make, folder)
+                mode = info.properties.mode if is_marker(info) and info.properties else 0
+                await self._threads.run(self._make, folder, mode)
             except DiskError as error:
                 raise LocalFileError(f"cannot make the folder of {info.name!r}: {error}", "check --out") from error
             if len(self._known) >= MAX_KNOWN_FOLDERS:
@@ -259,9 +285,9 @@ class LocalFolder:
             self._known[folder] = None
         return path
 
-    def _make(self, folder: str) -> None:
+    def _make(self, folder: str, mode: int) -> None:
         """Create a folder, unless a symbolic link would put it outside the output folder (S44)."""
         out = self._real_path(self._out)
         if posixpath.commonpath([out, self._real_path(folder)]) != out:
             raise LocalFileError(f"{folder} leads out of {self._out} by a link", "choose another folder with --out")
-        self._disk.make_folders(folder, private=False)
+        make_folder(self._disk, folder, mode)

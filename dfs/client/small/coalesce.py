@@ -45,6 +45,7 @@ class Coalescer(Generic[Part, Outcome]):
     :param key: parts travel together where their keys are equal.
     :param weigh: bytes of a part, of which ``max_weight`` fit in one batch, and ``max_parts`` parts.
     :param ahead: how many parts are in later steps.  Call :meth:`schedule_flush` when they become fewer.
+    :param linger: seconds for which a batch gathers at most.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class Coalescer(Generic[Part, Outcome]):
         max_weight: int,
         at_once: int = 1,
         ahead: Callable[[], int] = lambda: 0,
+        linger: float = LINGER_SECONDS,
     ) -> None:
         self._reactor = reactor
         self._send = send
@@ -68,6 +70,7 @@ class Coalescer(Generic[Part, Outcome]):
         self._waiting: deque[_Waiting[Part, Outcome]] = deque()
         self._due = False
         self._ahead = ahead
+        self._linger = linger
         self._gathering: IDelayedCall | None = None
         self._running: dict[int, Deferred[None]] = {}
         self._last = 0
@@ -114,7 +117,7 @@ class Coalescer(Generic[Part, Outcome]):
         """Whether the next batch waits for more parts."""
         is_short = len(self._waiting) < min(self._ahead() / 2, self._max_parts)
         if is_short and 2 * sum(self._weigh(each.part) for each in self._waiting) < self._max_weight:
-            self._gathering = self._gathering or self._reactor.callLater(LINGER_SECONDS, self.schedule_flush)
+            self._gathering = self._gathering or self._reactor.callLater(self._linger, self.schedule_flush)
             if self._gathering.active():
                 return True
         timer = self._gathering

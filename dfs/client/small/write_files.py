@@ -1,22 +1,37 @@
-"""Writes downloaded small files into local folders, several with one call on a thread.
+"""Writes downloaded small files into local folders, a group of them with one call on a thread.
 
 Each has its name only when it is written (S41).  Until then it lies where a download of its own would put it, and under
 the same lock, so that two downloads of one tree never write to one file.
+
+A group shares two syncs, where the file system allows that: one for all bytes, and then one for all names.
 """
 
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 
-from dfs.client.download.download import check_replaceable, lock_partial, partial_path, restore_properties, unwritable
+from attrs import define
+
+from dfs.client.download.download import (
+    check_replaceable,
+    final_properties,
+    lock_partial,
+    partial_path,
+    restore_properties,
+    sync_folder,
+    unwritable,
+)
 from dfs.client.errors import LocalFileError, OutputExists
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError, Locked
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync
 from dfs.protocol.errors import DFSError
 from dfs.protocol.values import Properties
+
+MAX_GROUP = 128
+"""Files that are synced together.  Each holds two descriptors until then."""
 
 
 @record
@@ -31,65 +46,148 @@ class Write:
     properties: Properties | None = None
 
 
-def write_files(disk: IDisk, writes: Sequence[Write], sync: bool = False) -> list[bool | DFSError]:
+@define
+class _Step:
+    """How far a write has come.
+
+    :ivar file: is open until the bytes are synced.
+    :ivar partial: the temporary file that is ours to rename or remove, or "".
+    """
+
+    write: Write
+    folder: str
+    file: IDiskFile | None = None
+    partial: str = ""
+    properties: Properties | None = None
+    was_there: bool = False
+    error: DFSError | None = None
+
+
+def write_files(disk: IDisk, writes: Sequence[Write], sync: bool = True) -> list[bool | DFSError]:
     """Write these files.  Returns for each True if it was there already, False if it was written, or its error.
     Blocks.
 
-    :param sync: make each durable before it gets its name, and the names before this returns.
+    :param sync: make each durable before it gets its time and name, and the names before this returns.
     """
-    outcomes: list[bool | DFSError] = []
-    folders: dict[str, None] = {}
-    for write in writes:
-        try:
-            there = _write(disk, write, sync)
-        except DFSError as error:
-            outcomes.append(error)
-        except Locked:
-            outcomes.append(
-                LocalFileError(f"another download to {write.path} runs", "wait for it, or choose another --out")
-            )
-        except DiskError as error:
-            outcomes.append(unwritable(write.path, error))
-        else:
-            outcomes.append(there)
-            folders[posixpath.dirname(write.path)] = None
-    for folder in folders if sync else ():
-        disk.sync_folder(folder)
-    return outcomes
+    steps = [_Step(write, posixpath.dirname(write.path)) for write in writes]
+    with ExitStack() as held:
+        for step in steps:
+            with _failing(step):
+                _fill(disk, step, held)
+            if step.error is not None:  # the next file may need its space
+                _discard(disk, step)
+
+        groups = _by_file_system(disk, steps) if sync else []
+        for group in groups:
+            _sync_bytes(disk, group)
+        for step in _sound(steps):
+            with _failing(step):
+                _give_name(disk, step)
+        for group in groups:
+            _sync_names(disk, _sound(group))
+
+        for step in steps:
+            if step.error is not None:
+                _discard(disk, step)
+    return [step.error or step.was_there for step in steps]
 
 
-def _write(disk: IDisk, write: Write, sync: bool) -> bool:
-    if disk.exists(write.path):
-        check_replaceable(disk, write.path)
-        if write.skip_same and _holds(disk, write.path, write.content, sync):
-            return True
-        if not write.force:
-            raise OutputExists(f"{write.path} exists already", "choose another --out, or overwrite it with --force")
+def _sound(steps: Iterable[_Step]) -> list[_Step]:
+    return [step for step in steps if step.error is None]
+
+
+@contextmanager
+def _failing(*steps: _Step) -> Iterator[None]:
+    """A context whose error becomes the outcome of these writes."""
+    try:
+        yield
+    except (DFSError, DiskError) as error:
+        for step in steps:
+            step.error = _explained(step.write.path, error)
+
+
+def _explained(path: str, error: DFSError | DiskError) -> DFSError:
+    if isinstance(error, Locked):
+        return LocalFileError(f"another download to {path} runs", "wait for it, or choose another --out")
+    return unwritable(path, error) if isinstance(error, DiskError) else error
+
+
+def _fill(disk: IDisk, step: _Step, held: ExitStack) -> None:
+    """Write the temporary file, unless the target has the same bytes already."""
+    write = step.write
+    replaced = check_replaceable(disk, write.path) if disk.exists(write.path) else None
+    if replaced and write.skip_same and replaced.length == len(write.content):
+        step.file = disk.open(write.path, writable=False)
+        held.callback(step.file.close)
+        step.was_there = bytes(step.file.pread(len(write.content) + 1, 0)) == write.content
+        if step.was_there:
+            return
+        step.file.close()
+    if replaced and not write.force:
+        raise OutputExists(f"{write.path} exists already", "choose another --out, or overwrite it with --force")
+
+    step.properties = final_properties(write.properties, replaced)
     partial = partial_path(write.path, write.file_id)
-    lock = lock_partial(disk, partial)
-    try:
-        _fill(disk, partial, write.content, sync)
-        restore_properties(disk, partial, write.properties)
-        disk.rename(partial, write.path)
-    except DiskError:
-        with suppress(DiskError):  # a small file is not resumed: half of it is only litter
-            disk.unlink(partial)
-        raise
-    finally:
-        lock.release()
-    return False
+    held.callback(lock_partial(disk, partial, bool(step.properties.mode)).release)
+    step.partial = partial
+    step.file = disk.open(partial, create=True)
+    held.callback(step.file.close)
+    if step.file.size():  # a download that was killed has left something
+        step.file.truncate(0)
+    step.file.pwrite([memoryview(write.content)], 0)
 
 
-def _fill(disk: IDisk, path: str, content: bytes, sync: bool) -> None:
-    """Write ``content`` to a local file, in place of whatever it held."""
-    file = disk.open(path, create=True)
-    try:
-        file.truncate(0)  # a download that was killed may have left something
-        file.pwrite([memoryview(content)], 0)
-        if sync:
-            file.sync()
-    finally:
-        file.close()
+def _discard(disk: IDisk, step: _Step) -> None:
+    """Remove what a failed write has left.  A small file is not resumed, so half of it is only litter."""
+    with suppress(DiskError):
+        if step.file is not None:
+            step.file.close()
+    with suppress(DiskError):
+        if step.partial:
+            disk.unlink(step.partial)
+    step.partial = ""
+
+
+def _by_file_system(disk: IDisk, steps: Sequence[_Step]) -> list[list[_Step]]:
+    devices: dict[str, int] = {}
+    groups: dict[int, list[_Step]] = {}
+    for step in _sound(steps):
+        with _failing(step):
+            if step.folder not in devices:
+                devices[step.folder] = disk.stat(step.folder).device
+            groups.setdefault(devices[step.folder], []).append(step)
+    return list(groups.values())
+
+
+def _sync_bytes(disk: IDisk, steps: Sequence[_Step]) -> None:
+    files = [step.file for step in steps if step.file is not None]
+    with _failing(*steps):
+        if len(files) > 1 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_together(files):
+            return
+        for step, file in zip(steps, files, strict=True):  # so that the first sync commits the others too
+            file.begin_writeback(len(step.write.content), 0)
+        for step, file in zip(steps, files, strict=True):
+            with _failing(step):
+                file.sync()
+
+
+def _give_name(disk: IDisk, step: _Step) -> None:
+    assert step.file is not None
+    step.file.close()  # a network file system may tell only here that it is full
+    if step.partial:
+        restore_properties(disk, step.partial, step.properties)
+        disk.rename(step.partial, step.write.path)
+        step.partial = ""
+
+
+def _sync_names(disk: IDisk, steps: Sequence[_Step]) -> None:
+    folders = list(dict.fromkeys(step.folder for step in steps))
+    with _failing(*steps):
+        if len(folders) > 2 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_folders_together(folders):
+            return
+        for folder in folders:
+            with _failing(*(step for step in steps if step.folder == folder)):
+                sync_folder(disk, folder)
 
 
 def sync_file(disk: IDisk, path: str) -> None:
@@ -100,20 +198,6 @@ def sync_file(disk: IDisk, path: str) -> None:
             file.sync()
         finally:
             file.close()
-        disk.sync_folder(posixpath.dirname(path))
+        sync_folder(disk, posixpath.dirname(path))
     except DiskError as error:
         raise unwritable(path, error) from error
-
-
-def _holds(disk: IDisk, path: str, content: bytes, sync: bool) -> bool:
-    """Whether a local file holds exactly ``content``.  With ``sync`` a matching file is also made durable."""
-    if disk.stat(path).length != len(content):
-        return False
-    file = disk.open(path, writable=False)
-    try:
-        same = bytes(file.pread(len(content) + 1, 0)) == content
-        if same and sync:
-            file.sync()
-        return same
-    finally:
-        file.close()

@@ -12,9 +12,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, DFSError, LocalFileChanged, LocalFileError, OutputExists
 from dfs.client.folders import under
-from dfs.client.many_files import in_flight
+from dfs.client.many_files import in_flight, many
 from dfs.client.many_files.many import Ended, Pair
 from dfs.client.many_files.trees import relative_path
+from dfs.client.small.write_files import Write, write_files
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileExists, FileNotFound, Unavailable
@@ -366,6 +367,24 @@ class DownloadManyTests(ManyCase):
         self.assertEqual(self.errors(self.download(skip_same=True, sync=True)), {})
         self.cluster.host.crash()
         self.assertEqual(self.differing(), [])
+
+    def test_durable_by_default(self) -> None:
+        """A power cut right after a plain download loses nothing."""
+        self.cluster.run(self.cluster.client.trees.download("tree", "/out", self.ended.append, real_path=str))
+        self.cluster.host.crash()
+        self.assertEqual(self.differing(), [])
+
+    def test_files_share_syncs(self) -> None:
+        """Small files are synced in groups, which are larger than the number of files in flight."""
+        groups = []
+
+        def write(disk: Any, writes: list[Write], sync: bool) -> object:
+            groups.append(len(writes))
+            return write_files(disk, writes, sync)
+
+        self.patch(many, "write_files", write)
+        self.assertEqual(self.errors(self.download(sync=True)), {})
+        self.assertGreater(max(groups), 100)
 
     def test_bad_replica(self) -> None:
         """A replica with other bytes is not believed: the file comes from another one, and the bad one is reported

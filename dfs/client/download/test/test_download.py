@@ -89,17 +89,17 @@ class WholeTests(DownloadCase):
         self.assertEqual(self.out(), data)
 
     def test_durable(self) -> None:
-        """With ``sync`` a power cut right after success loses nothing of the file."""
-        self.download(sync=True)
+        """A power cut right after success loses nothing of the file."""
+        self.download()
         self.cluster.host.crash()
         self.assertEqual(self.out(), DATA)
         self.assertIsNone(self.partial())
 
-    def test_no_sync_unless_asked(self) -> None:
-        """Without ``sync`` a download waits for no sync: it succeeds on a disk where each would fail."""
+    def test_no_sync(self) -> None:
+        """With ``sync=False`` a download waits for no sync: it succeeds on a disk where each would fail."""
         for operation in ("sync", "sync_folder"):
             self.cluster.host.disk.inject(operation, "/", SyncFailed)
-        self.download()
+        self.download(sync=False)
         self.assertEqual(self.out(), DATA)
 
     def test_missing(self) -> None:

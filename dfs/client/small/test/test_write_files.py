@@ -12,7 +12,9 @@ from dfs.client.download.download import partial_path
 from dfs.client.errors import LocalFileError, OutputExists
 from dfs.client.small.write_files import Write, write_files
 from dfs.client.upload.sources import PathSource
-from dfs.disk.real import RealDisk
+from dfs.disk.errors import SyncFailed
+from dfs.disk.real import RealDisk, RealFile
+from dfs.protocol.values import Properties
 from dfs.simulation.world.disk import SimulatedDisk
 
 
@@ -55,6 +57,21 @@ class RealFolderTests(SynchronousTestCase):
         self.assertEqual(write_files(self.disk, [of(path)]), [False])
         self.assertEqual((os.listdir(self.folder), self.read("a")), (["a"], b"new"))
 
+    def test_private_files(self) -> None:
+        """A file is its owner's alone until it has its stored mode, or else that of the file that it replaces."""
+        self.addCleanup(os.umask, os.umask(0o022))
+        unfinished = []
+
+        def pwrite(file: RealFile, pieces: object, offset: int) -> None:
+            unfinished.append(os.stat(file.path).st_mode & 0o777)
+
+        self.patch(RealFile, "pwrite", pwrite)
+        os.close(os.open(self.path("replaced"), os.O_CREAT, 0o640))
+        stored = Write(self.path("stored"), b"new", 7, False, False, Properties(mode=0o604))
+        write_files(self.disk, [stored, of(self.path("replaced"), force=True), of(self.path("new"))])
+        modes = [os.stat(self.path(name)).st_mode & 0o777 for name in ("stored", "replaced", "new")]
+        self.assertEqual((unfinished, modes), ([0o600, 0o600, 0o644], [0o604, 0o640, 0o644]))
+
     def test_a_folder_is_in_the_way(self) -> None:
         """A folder is never replaced by a file, and the sentence does not advise --force to whom has said it."""
         os.makedirs(self.path("a"))
@@ -78,6 +95,15 @@ class RealFolderTests(SynchronousTestCase):
 
 
 class FullDiskTests(SynchronousTestCase):
+    def test_failed_sync(self) -> None:
+        """A file whose sync fails gets no name, and the others of its group do."""
+        disk = SimulatedDisk()
+        disk.make_folders("/out")
+        disk.inject("sync", partial_path("/out/a", 7), SyncFailed)
+        failed, written = write_files(disk, [of("/out/a"), of("/out/b")])
+        self.assertIsInstance(failed, LocalFileError)
+        self.assertEqual((written, disk.list_folder("/out")), (False, ["b"]))
+
     def test_nothing_half_is_left(self) -> None:
         """On a full disk a file that does not fit fails alone, says what to do, and leaves nothing under any name
         (S21, S41)."""
