@@ -104,7 +104,7 @@ def _sync_options(options: argparse.Namespace, settings: Settings | None = None)
         tuple(options.exclude),
         options.at is not None,
         options.partial,
-        transfer_options(options, settings),
+        evolve(transfer_options(options, settings), sync=not options.no_sync),
     )
 
 
@@ -144,6 +144,9 @@ def _sync_flags(parser: Parser) -> None:
     parser.add_argument("-c", "--checksum", action="store_true", help="compare bytes even where size and time agree")
     parser.add_argument(
         "--exclude", action="append", default=[], metavar="PATTERN", help="leave alone what matches, such as '*.tmp'"
+    )
+    parser.add_argument(
+        "--no-sync", action="store_true", help="do not wait for the local disk; a power cut may damage fetched files"
     )
     flags.replication(parser)
     parser.add_argument(

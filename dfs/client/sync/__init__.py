@@ -7,6 +7,7 @@ observer         the events that a caller receives
 sides            the entry point: it opens the sides, and refuses those that look like a mistake
 run              one run: compare, copy, delete.  It is the same for all sides
 compare          how two sides differ: folder by folder for a disk, name by name for a bucket
+last_run         when a local folder and the cluster were last found to be equal
 exclude          the patterns of --exclude
 route            the base of all routes, which copy and delete in one direction; the rate limit
 long_files       the queue in which long files wait, so that the others pass them

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import stat as modes
-import unicodedata
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from typing import Any, Literal
 
@@ -18,23 +17,20 @@ from attrs import define, evolve, frozen
 from dfs.client.base import BaseClient
 from dfs.client.download.download import is_partial
 from dfs.client.errors import BadName, DFSError, LocalFileError
+from dfs.client.many_files.local_names import folded
+from dfs.client.many_files.trees import GROUP_AND_OTHER_BITS, USUAL_FOLDER_MODES
 from dfs.client.many_files.walk import Skipped, owner_of
 from dfs.client.names import check_name
 from dfs.client.sync.exclude import Excludes
+from dfs.client.sync.last_run import Seen
 from dfs.client.upload.sources import known_properties
 from dfs.disk.real import PERMISSIONS
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, Properties
 from dfs.runtime.concurrency import gather
 
-GROUP_AND_OTHER_BITS = 0o077
-"""The permissions of a folder that are carried.  Its owner keeps all, or nothing could be written into it."""
-
 BATCH_NAMES = 256
 """Names of flat sides that are compared side by side."""
-
-USUAL_FOLDER_MODES = (0o055, 0o075)
-"""With these a folder needs no marker in the cluster."""
 
 
 @frozen
@@ -44,7 +40,8 @@ class Entry:
 
     A file of the cluster has ``info``, and an object has an ``etag``, and ``headers`` if they were asked for.
     One of the past has a ``version``.  An object that a mirror keeps under an ``alias`` has that whole key.  An
-    encrypted one has the ``size`` of its file, and ``stored_size`` is its own.
+    encrypted one has the ``size`` of its file, and ``stored_size`` is its own.  ``changed_ns`` is the ctime of a
+    local file, and the last change of a stored one.
     """
 
     size: int = 0
@@ -58,6 +55,7 @@ class Entry:
     version: str = ""
     alias: str = ""
     stored_size: int | None = None
+    changed_ns: int = 0
 
 
 Level = dict[str, Entry]
@@ -127,7 +125,7 @@ def _local_entry(found: os.DirEntry[str]) -> tuple[str, Entry]:
         return f"{found.name}/", Entry()
     if modes.S_ISREG(stat.st_mode):
         known = known_properties(stat.st_mtime_ns, modes.S_IMODE(stat.st_mode))
-        return found.name, Entry(stat.st_size, known.modified_ns, known.mode)
+        return found.name, Entry(stat.st_size, known.modified_ns, known.mode, changed_ns=stat.st_ctime_ns)
     return found.name, Entry(skipped=Skipped(found.path, "is not a regular file"))
 
 
@@ -144,7 +142,9 @@ async def stored_level(client: BaseClient, folder: str) -> Level:
             kept = evolve(given, modified_ns=given.modified_ns or info.created_ms * 10**6)
             link = kept.get(LINK)
             size = 0 if link else info.size
-            found[info.name] = Entry(size, kept.modified_ns, kept.mode, link, evolve(info, properties=kept))
+            changed_ns = info.last_change_ms * 10**6
+            described = evolve(info, properties=kept)
+            found[info.name] = Entry(size, kept.modified_ns, kept.mode, link, described, changed_ns=changed_ns)
         for name, entry in found.items():
             own = name.removeprefix(folder)
             if own in ("/", ".", "./", "..", "../") or "\0" in entry.link or (not own and entry.size):
@@ -160,11 +160,6 @@ def always(path: str) -> bool:
     return True
 
 
-def _folded(name: str) -> str:
-    """Normalise a name as a disk that ignores case does, so that its spellings compare equal."""
-    return unicodedata.normalize("NFC", name.removesuffix("/")).casefold()
-
-
 @frozen
 class TreeComparison:
     """Compares a local folder with a folder of the cluster, one folder at a time.
@@ -174,8 +169,10 @@ class TreeComparison:
     :ivar checksum: size and time do not prove that files are the same.
     :ivar copies: a file of the cluster that has fewer is stored again.
     :ivar is_visible: whether the source would list a path if it had it.  Only such paths are deleted.
-    :ivar exists: whether the target finds a path.  It is given for a disk, which may ignore case.
-    :ivar has_same_bytes: compares a local file for ``checksum``.  Without it, that is left to the copy.
+    :ivar is_one_name: whether the target takes two names in a folder for one.  It is given for a disk.
+    :ivar has_same_bytes: compares a local file whose size and time prove nothing.  Without it, that is left to the
+        copy.
+    :ivar seen: which changes earlier runs have seen.
     """
 
     source: Callable[[str], Awaitable[Level]]
@@ -186,8 +183,9 @@ class TreeComparison:
     exclude: Excludes
     copies: int = 0
     is_visible: Callable[[str], bool] = always
-    exists: Callable[[str], Awaitable[bool]] | None = None
+    is_one_name: Callable[[str, str, str], Awaitable[bool]] | None = None
     has_same_bytes: Callable[[str, FileInfo], Awaitable[bool]] | None = None
+    seen: Seen = Seen()
 
     async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
         """Yield the steps that make the target like the source, in an order in which they can be done.  A folder that
@@ -263,17 +261,38 @@ class TreeComparison:
         file would be written under one spelling, and then deleted under the other.
         """
         missing = [name for name in source if name not in target and _counterpart(name) not in target]
-        spelled = {_folded(name): name for name in target} if missing and self.exists else {}
-        for name in missing:
-            other = spelled.get(_folded(name))
-            if other and self.exists and await self.exists(folder + name.removesuffix("/")):
-                if other in source or _counterpart(other) in source or other not in target:
-                    why = f"differs from {other!r} only in case, and this disk cannot hold both"
-                    source[name] = Entry(skipped=Skipped(folder + name, why, True, "rename one of them"))
-                else:
-                    target[name if name.endswith("/") == other.endswith("/") else _counterpart(name)] = target.pop(
-                        other
-                    )
+        if not (missing and self.is_one_name):
+            return
+        spellings: dict[str, list[str]] = {}
+        for name in target:
+            spellings.setdefault(folded(name), []).append(name)
+
+        for name in sorted(missing):
+            if source[name].skipped:
+                continue
+            similar = spellings.setdefault(folded(name), [])
+            try:
+                other = await self._same_name(folder, name, similar)
+            except LocalFileError as error:
+                why = f"was not copied: {error.message}"
+                source[name] = Entry(skipped=Skipped(folder + name, why, True, error.hint))
+                continue
+            if other is None:
+                if not self.exclude.match(folder + name):
+                    similar.append(name)
+            elif other in source or _counterpart(other) in source or other not in target:
+                why = f"is the same name as {other!r} on this disk, which cannot hold both"
+                source[name] = Entry(skipped=Skipped(folder + name, why, True, "rename one of them"))
+            else:
+                target[name if name.endswith("/") == other.endswith("/") else _counterpart(name)] = target.pop(other)
+
+    async def _same_name(self, folder: str, name: str, similar: list[str]) -> str | None:
+        """The one of the similar names that the disk takes for ``name``.  Raises LocalFileError."""
+        assert self.is_one_name is not None
+        for other in similar:
+            if other != _counterpart(name) and await self.is_one_name(folder, name.rstrip("/"), other.rstrip("/")):
+                return other
+        return None
 
     async def _copies(
         self, path: str, entry: Entry, former: Entry | None, replaces: bool = False
@@ -324,9 +343,20 @@ class TreeComparison:
         has_mode = not one.mode or not (one.mode ^ other.mode) & PERMISSIONS
         if not has_mode or (one.size, one.modified_ns) != (other.size, other.modified_ns):
             return False
-        if self.checksum and self.has_same_bytes and (info := one.info or other.info):
+        if not (self.checksum or self._may_have_changed(one, other)):
+            return True
+        if self.has_same_bytes and (info := one.info or other.info):
             return await self.has_same_bytes(path, info)
-        return not self.checksum
+        return False
+
+    def _may_have_changed(self, source: Entry, target: Entry) -> bool:
+        """Whether a file may have other bytes than its copy, although they have the same size and time."""
+        seen = self.seen
+        if seen.target_ns and target.changed_ns > seen.target_ns:
+            return True
+        if seen.source_ns and source.info is None:  # both times are of this machine, so the cluster's clock may differ
+            return source.changed_ns > seen.source_ns
+        return source.changed_ns > max(target.changed_ns, seen.source_ns)
 
 
 def _counterpart(name: str) -> str:

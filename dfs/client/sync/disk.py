@@ -14,9 +14,11 @@ from attrs import evolve, frozen
 
 from dfs.client.download.download import is_partial, partial_path, restore_properties
 from dfs.client.errors import LocalFileError
+from dfs.client.many_files.local_names import is_one_name
 from dfs.client.many_files.many import OnFileDone, Pair
+from dfs.client.many_files.trees import GROUP_AND_OTHER_BITS
 from dfs.client.progress import Observer
-from dfs.client.sync.compare import GROUP_AND_OTHER_BITS, Change, Level, local_level, stored_level
+from dfs.client.sync.compare import Change, Level, local_level, stored_level
 from dfs.client.sync.route import Route
 from dfs.disk.real import RealDisk
 from dfs.protocol.messages import FileInfo
@@ -38,8 +40,9 @@ class DiskRoute(Route):
         level: Level = await self.runtime.threads.run(local_level, os.path.join(self.folder, path), self.mounts)
         return level
 
-    async def exists(self, path: str) -> bool:
-        return bool(await self.runtime.threads.run(os.path.lexists, os.path.join(self.folder, path)))
+    async def is_one_name(self, folder: str, name: str, other: str) -> bool:
+        path = os.path.normpath(os.path.join(self.folder, folder))
+        return bool(await self.runtime.threads.run(is_one_name, RealDisk(), path, name, other))
 
     async def has_same_bytes(self, path: str, info: FileInfo) -> bool:
         return await self.client.trees.has_same_bytes(os.path.join(self.folder, path), info)
@@ -113,6 +116,7 @@ class ToDisk(DiskRoute):
             files=files(),
             force=True,
             skip_same=True,
+            sync=self.options.sync,
             progress=progress,
             parallel=self.options.at_once,
         )

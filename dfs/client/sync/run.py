@@ -55,6 +55,11 @@ class Sync:
         self._skipped: set[Skipped] = set()  # the failures among them, which are told once
         self._total = self._compared = self._failures = 0
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether any name was not copied or deleted."""
+        return bool(self._failures)
+
     async def run(self, is_new: bool = False) -> None:
         """Compare the sides, copy what differs, and delete what the source lacks.
 

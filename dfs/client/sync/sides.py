@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -14,15 +15,19 @@ from dfs.client.admin.users import principal_of
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileExists, FileNotFound, LocalFileError, PermissionDenied, Unavailable
 from dfs.client.folders import under
+from dfs.client.many_files.trees import make_folder
 from dfs.client.many_files.walk import local_kind, mounts_of
 from dfs.client.names import check_name
-from dfs.client.sync.compare import Comparison, FlatComparison, TreeComparison, always, stored_listing
+from dfs.client.sync.compare import Comparison, Entry, FlatComparison, TreeComparison, always, stored_listing
 from dfs.client.sync.disk import FromDisk, ToDisk
 from dfs.client.sync.exclude import Excludes
+from dfs.client.sync.last_run import LastRun
 from dfs.client.sync.objects import came_from
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import S3, SCHEME, SyncOptions, TransferOptions
 from dfs.client.sync.run import Sync
+from dfs.disk.errors import DiskError
+from dfs.disk.real import RealDisk
 from dfs.health.words import count
 from dfs.protocol.messages import Right
 from dfs.protocol.messages.folders import top_folder
@@ -126,31 +131,40 @@ class _Sides:
         if kind == "file" or not (kind or fetches):
             hint = "check the path; `dfs put` and `dfs get` take single files"
             raise LocalFileError(f"{given} is not a folder", hint)
-        mounts = await threads.run(mounts_of, (await self.client.status()).cluster_id)
+        cluster_id = (await self.client.status()).cluster_id
+        mounts = await threads.run(mounts_of, cluster_id)
         _check_apart(given, folder, options.prefix, mounts)
         below = frozenset(mounts) - {folder}
         route = (ToDisk if fetches else FromDisk)(self.client, transfer, self.runtime, options.prefix, folder, below)
         source, target = (route.stored, route.local) if fetches else (route.local, route.stored)
+        sync = repr((cluster_id, options.prefix, options.exclude))
+        last_run = LastRun(self.client.state_folder, folder, sync, fetches)
+        began_ns = time.time_ns()
         comparison = TreeComparison(
             source,
             target,
             fetches,
             options.delete,
-            transfer.checksum,
+            transfer.checksum or options.is_past,  # no time tells a former version from the present one
             self.excludes,
             transfer.min_copies,
             await self._visibility(),
-            route.exists if fetches else None,
+            route.is_one_name if fetches else None,
             route.has_same_bytes if options.dry_run else None,
+            await threads.run(last_run.seen),
         )
         await self._check_source(comparison)
         if not kind and not options.dry_run:
+            marker = (await route.stored("")).get("", Entry())
             try:
-                await threads.run(os.makedirs, folder)
-            except OSError as error:
-                message = f"cannot make the folder {given}: {error.strerror}"
-                raise LocalFileError(message, "choose another one") from error
-        await Sync(route, comparison, self.observer, options.dry_run).run(is_new=not kind)
+                await threads.run(make_folder, RealDisk(), folder, marker.mode)
+            except DiskError as error:
+                raise LocalFileError(f"cannot make the folder {given}: {error.reason}", "choose another one") from error
+
+        run = Sync(route, comparison, self.observer, options.dry_run)
+        await run.run(is_new=not kind)
+        if not (run.has_failed or options.dry_run or options.is_past):
+            await threads.run(last_run.save, began_ns)
 
     async def with_service(self) -> str:
         """Sync one bucket, or all; returns the address of the service."""

@@ -6,8 +6,8 @@ import shutil
 from pathlib import Path
 
 from dfs.client.errors import LocalFileError
-from dfs.client.many_files.many import DownloadMany
-from dfs.client.sync import disk
+from dfs.client.many_files.many import DownloadMany, UploadMany
+from dfs.client.sync import disk, last_run
 from dfs.client.sync.compare import local_level
 from dfs.client.sync.disk import FromDisk
 from dfs.mount import fusermount
@@ -18,6 +18,19 @@ import sys
 from dfs.client import blocking
 with blocking.connect(sys.argv[1]) as fs:
     fs.upload(b"text", sys.argv[2], replication=1)
+"""
+
+MARKER = """
+import sys
+from dfs.client import blocking, errors
+with blocking.connect(sys.argv[1]) as fs:
+    for call in (fs.rename, fs.copy):
+        try:
+            call("t/empty/", "tour/")
+        except errors.BadRequest:
+            print("BadRequest")
+    fs.copy("t/empty/too/", "copied/")
+    print(fs.rename("copied/", "moved/").name)
 """
 
 SYNC = """
@@ -86,6 +99,14 @@ class SyncTests(ServeCase):
         self.assertEqual(re.findall("^replication.*", self.dfs("stat", "t/one"), re.MULTILINE), ["replication  1"])
         self.dfs("get", "-r", "t", "got")
         self.assertTrue(Path(self.folder, "got/empty/too").is_dir())
+        self.dfs("sync", "dfs:t/empty", "named")
+        for private in ("got/empty", "named"):
+            self.assertEqual(Path(self.folder, private).stat().st_mode & 0o777, 0o700)
+        Path(self.folder, "secret").touch(0o600)
+        self.dfs("put", "-", "modeless", data=b"text")
+        self.dfs("get", "--force", "--no-sync", "modeless", "--out", "secret")
+        self.assertEqual(Path(self.folder, "secret").stat().st_mode & 0o777, 0o600)
+        self.assertEqual(self.python(MARKER, self.meta_addresses()).split(), ["BadRequest"] * 2 + ["moved/"])
 
     def changes(self):
         before = contents(self.outside)
@@ -106,10 +127,20 @@ class SyncTests(ServeCase):
         time = (self.a / "one").stat().st_mtime_ns
         (self.a / "one").write_text("same")
         os.utime(self.a / "one", ns=(time, time))
-        self.assertEqual(self.dfs("sync", "a", "dfs:t", "--dry-run"), "")
-        for sides in (("a", "dfs:t"), ("dfs:t", "a")):
-            self.assertEqual(self.dfs("sync", *sides, "--checksum", "--dry-run"), "would update one\n")
-        self.assertEqual(self.both_ways("--checksum"), [(1, 0), (1, 0)])
+        self.assertEqual(self.dfs("sync", "a", "dfs:t", "--dry-run"), "would update one\n")
+        self.assertEqual(self.dfs("sync", "dfs:t", "a", "--dry-run"), "would update one\n")
+        self.assertEqual(self.both_ways(), [(1, 0), (1, 0)])
+
+        async def fail(*arguments, **options):
+            raise LocalFileError("it was read again")
+
+        (self.a / "one").chmod((self.a / "one").stat().st_mode)  # only its ctime moves
+        patches = [self.patch(last_run, "CLOCK_STEP_NS", 0)]
+        self.assertEqual(self.both_ways(), [(0, 0), (0, 0)])
+        patches += [self.patch(UploadMany, "_upload", fail), self.patch(DownloadMany, "_download", fail)]
+        self.assertEqual(self.both_ways(), [(0, 0), (0, 0)])
+        for patch in patches:
+            patch.restore()
 
     def refusals(self):
         self.assertIn("remove everything", self.dfs("sync", "a/empty/too", "dfs:t", "--delete", code=1))

@@ -1,4 +1,4 @@
-"""The comparison of a folder of the cluster with a disk that ignores case."""
+"""The comparison of a folder of the cluster with a local one."""
 
 from functools import partial
 
@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.sync.compare import Change, Entry, TreeComparison
 from dfs.client.sync.exclude import Excludes
+from dfs.client.sync.last_run import Seen
 
 
 class CaseTests(SynchronousTestCase):
@@ -17,12 +18,12 @@ class CaseTests(SynchronousTestCase):
             below = {path[len(folder) :]: size for path, size in side.items() if fold(path).startswith(fold(folder))}
             return {"": Entry()} | {"".join(path.partition("/")[:2]): Entry(size) for path, size in below.items()}
 
-        async def exists(path):
-            return any(f"{fold(each)}/".startswith(f"{fold(path)}/") for each in target)
+        async def is_one_name(folder, name, other):
+            return fold(name) == fold(other)
 
         async def collect():
             sides = partial(level, source, str), partial(level, target, fold)
-            steps = TreeComparison(*sides, True, True, False, Excludes([]), exists=exists).changes()
+            steps = TreeComparison(*sides, True, True, False, Excludes([]), is_one_name=is_one_name).changes()
             return [(each.action if isinstance(each, Change) else "fail", each.path) async for each in steps]
 
         return self.successResultOf(Deferred.fromCoroutine(collect()))
@@ -37,3 +38,36 @@ class CaseTests(SynchronousTestCase):
     def test_both_cases(self):
         """A file that would overwrite one of another case is reported."""
         self.assertEqual(self.changes({"A": 2, "a": 1}, {"a": 1}, str.lower), [("fail", "A"), ("same", "a")])
+
+    def test_both_are_new(self):
+        """Of two new names that the disk takes for one, the second is reported."""
+        for first, second, fold in (("A", "a", str.lower), ("a", "a.", lambda name: name.rstrip("."))):
+            source = {first: 1, second: 1}
+            self.assertEqual(self.changes(source, {}, fold), [("copy", first), ("fail", second)])
+            self.assertEqual(self.changes(source, {}, str), [("copy", first), ("copy", second)])
+
+
+class SameSizeAndTimeTests(SynchronousTestCase):
+    def is_read(self, source_ns, target_ns, seen):
+        """Whether the bytes of a local file and its copy are compared, if they last changed at these times."""
+
+        async def level(changed_ns, folder):
+            return {"": Entry(), "file": Entry(1, 1, changed_ns=changed_ns)}
+
+        async def first():
+            sides = partial(level, source_ns), partial(level, target_ns)
+            return [
+                each async for each in TreeComparison(*sides, True, False, False, Excludes([]), seen=seen).changes()
+            ]
+
+        (change,) = self.successResultOf(Deferred.fromCoroutine(first()))
+        return change.action == "copy"
+
+    def test_first_run(self):
+        """Without an earlier run, a source is read if it has changed after its copy."""
+        self.assertEqual([self.is_read(each, 5, Seen()) for each in (4, 6)], [False, True])
+
+    def test_later_run(self):
+        """A file is read if either side has changed since the last run, and only then."""
+        found = [self.is_read(*times, Seen(10, 20)) for times in ((9, 5), (9, 19), (11, 19), (9, 21))]
+        self.assertEqual(found, [False, False, True, True])
