@@ -1,6 +1,6 @@
 """A fault-tolerant distributed file system on Twisted.
 
-The packages, from the lowest layer up.  Each imports only lower ones::
+The packages, from the highest layer down.  Each imports only lower ones::
 
     dfs.cli                                     the command; nothing imports it
     dfs.gateway | dfs.mount | dfs.fsspec        S3 and the console; a mount; fsspec

@@ -176,7 +176,7 @@ class FileSpec:
 Spec = Annotated[FileSpec | None, Since(LEVEL_5)]
 
 
-# Own keys with a meaning.  They are no fields, so that released clients can list the files that have them.
+# Own keys with a meaning.  They are stored among a file's properties, and are no fields.
 LINK = "dfs.link"  # the file is a symbolic link to this target
 SPECIAL = "dfs.special"  # "type:device" of a pipe, socket or device, the type as in st_mode
 ETAG = "dfs.etag"  # the MD5 in hex; of a multipart upload the MD5 of the parts' MD5s, "-" and their count

@@ -51,7 +51,7 @@ def nearest_policy(name: str, text: bytes) -> tuple[NamedPolicy, tuple[str, ...]
 def _policy(name: str, parsed: list[ParsedStatement]) -> tuple[NamedPolicy, list[Gap]]:
     """Build a named policy from parsed statements, and list what could not be enforced.
 
-    The policy has statements only if permits cannot say the same, because gateways of 0.4.0 know only permits.
+    The policy has statements only if permits cannot say the same.
     """
     statements = tuple(each.statement for each in parsed if each.statement)
     allowed, denied, is_exact = as_permits(statements)

@@ -125,7 +125,7 @@ class IamParserTests(SynchronousTestCase):
             self.assertFalse(nearest_policy("p", text)[0].admin)
 
     def test_usual_policies_need_no_statements(self):
-        """So gateways of 0.4.0 understand them."""
+        """A policy that permits can express is stored as permits."""
         for actions in "*", "Get* List*", "Put* Delete*", "ListBucket GetObject PutObjectLegalHold":
             text = policy(statement(actions, "box", "box/a", "box/a/*", "box/a*"), fuzz_iam.STATEMENTS[1])
             self.assertEqual(exact_policy("p", text.encode()).statements, ())

@@ -1,4 +1,4 @@
-"""What a client hands back survives a parser that guesses types, and older gateways read it while there are any."""
+"""What a client hands back survives a parser that guesses types."""
 
 import contextlib
 from base64 import urlsafe_b64decode

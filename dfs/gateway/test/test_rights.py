@@ -138,15 +138,13 @@ class ConditionTests(RightsCase):
             self.assertIn(f'"link": "{start}'.encode(), answer.content)
 
     def test_every_front_end(self):
-        """A condition holds in the console and for dfs's own clients too.  An older gateway, which sends no facts, gets
-        nothing by it, and its own checks see no wider rights."""
+        """A condition holds in the console and for dfs's own clients too.  A gateway's request without facts gets
+        nothing by it."""
         self.ann(statement("*", "*", Condition=OFFICE))
         for self.address, status in ("10.5.0.1", 200), ("192.0.2.1", 403):
             self.assertEqual(self.console(ANN)("GET file?name=box/a").status, status)
         self.denied(self.direct(self.login).stat("box/a"))
-        older = self.fs.acting_as(self.login.access_key_id)
-        self.denied(older.stat("box/a"))
-        self.assertEqual(self.do(older.users.whoami()).user.allowed, (m.Permit("", 0),))
+        self.denied(self.fs.acting_as(self.login.access_key_id).stat("box/a"))
 
     def test_tags(self):
         """The tags of the version that is read decide, also for a copy and for the chunks of a large file."""

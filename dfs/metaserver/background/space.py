@@ -75,7 +75,6 @@ async def _end_early(leader: Leader, missing: int) -> None:
 
         count += await trash.end_early(leader, tuple(ended), TrashCause.DISKS)
         now = leader.services.seconds()
-        leader.returning.trash_ended = now
         leader.returning.trash_waits_since = None
         leader.returning.expect(now)
     if count:

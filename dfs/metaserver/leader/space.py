@@ -123,11 +123,9 @@ class Margins:
 class ReturningSpace:
     """Tracks whether disk space is about to be freed, and what a waiting writer needs.  Times are monotonic seconds.
 
-    :ivar trash_ended: when deleted files last ended early.
     :ivar trash_waits_since: since when the trash waits for other space to come back first.
     """
 
-    trash_ended: float | None = None
     trash_waits_since: float | None = None
     _until: float = 0.0
     _needed: tuple[Need, float] = Need(0), 0.0

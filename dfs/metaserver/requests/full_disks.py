@@ -146,11 +146,9 @@ class SpaceRequests:
         leader = self._leading()
         use = await self._count.of(leader)
         now = leader.services.seconds()
-        ended = leader.returning.trash_ended
         if use.remedy in FOR_ADMINS and not (user.admin or user.gateway):
             use = evolve(use, remedy=Remedy.ASK_ADMIN, place="")
-        ended_ms = None if ended is None else int(1000 * (now - ended))
-        return evolve(use, is_returning=leader.returning.is_expected(now), trash_ended_ms=ended_ms)
+        return evolve(use, is_returning=leader.returning.is_expected(now))
 
     async def with_advice(self, error: NoSpace, user: Principal) -> NoSpace:
         """Add to an error what uses the space, and the step that frees the most.  No erasing is advised for a file that

@@ -63,10 +63,7 @@ class UserRequests:
 
     async def access(self, request: m.GetAccess, user: Principal) -> m.Access:
         accounts = self._services.machine.accounts
-        shown = user.user
-        if user.has_policies and not (shown.allowed or shown.denied or shown.may(m.Right.READ, "")):
-            shown = evolve(shown, allowed=(m.Permit("", 0),))  # or an older gateway would not check the actions
-        return m.Access(shown, accounts.protected, accounts.at_rest, () if user.admin else user.describe())
+        return m.Access(user.user, accounts.protected, accounts.at_rest, () if user.admin else user.describe())
 
     async def list_users(self, request: m.ListUsers) -> m.AccountPage:
         """List a page of users.  A page with many keys ends early, so that it fits a message."""

@@ -18,7 +18,7 @@ from dfs.protocol.messages.recipes import RECIPE_ROWS, recipe_codec
 from dfs.protocol.values import FileId, PartKey, length_of, with_checksums
 
 RECIPE_FIELDS = 9
-"""Of FileInfo.  Released clients store recipes too, and their bytes must be those that the leader vouches for."""
+"""Of FileInfo.  Clients store recipes too, and their bytes must be those that the leader vouches for."""
 
 
 def known(record: MultipartRecord | None, name: str) -> MultipartRecord:

@@ -189,7 +189,7 @@ def garbage(store: IKeyValueStore, file_id: int) -> GarbageRecord | None:
 
 
 def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> FileInfo:
-    """Convert a file's record to a FileInfo.  Properties are optional, because older clients do not know them."""
+    """Convert a file's record to a FileInfo.  It has the properties only if they are asked for."""
     past = file.past
     return FileInfo(  # by position, which is twice as quick
         file.name,

@@ -50,7 +50,7 @@ def decode_request(code: int, body: bytes) -> tuple[float, Any]:
 
 
 def encode_failure(request_id: int, error: DFSError) -> bytes:
-    """The FAILURE frame for a peer of this feature level."""
+    """Encode the FAILURE frame that answers a request with this error."""
     return encode_frame(FrameType.FAILURE, error.code, request_id, encode_error(error))
 
 

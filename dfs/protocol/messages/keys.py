@@ -51,7 +51,7 @@ class GetTicket:
 
 @frozen
 class Ticket:
-    """A client's credential for chunk servers.  Only clients of 0.4.0 and earlier read ``protected``."""
+    """A client's credential for chunk servers.  Nobody reads ``protected``, which only keeps its place."""
 
     claim: Claim
     protected: bool
@@ -113,7 +113,7 @@ class RingHolder:
 class RingHolders:
     """
     Which version of the key ring each node holds.  ``resealed``: no user's key is sealed with another cluster key than
-    the current one.  ``outdated``: the servers of 0.1.0, which only a leader of 0.4.0 or earlier admits.
+    the current one.  ``outdated`` is always empty, and only keeps its place.
     """
 
     holders: Annotated[tuple[RingHolder, ...], AtMost(MAX_CHUNK_SERVERS + MAX_META_MEMBERS)]

@@ -90,7 +90,7 @@ class Coding:
     :ivar exposed_bytes: those of ``waiting_bytes`` that survive fewer lost disks than their folder asks for.
     :ivar excess_bytes: of the stored files, about so many would not fit in the scheme that was asked about.
     :ivar advice: what else to do before that scheme is set, or "".  Only servers of format 3 give any.
-    :ivar offers_fast_shards: only a leader of 0.7.0 sets it, and nobody later reads it.
+    :ivar offers_fast_shards: only 0.7.0 sets and reads it.  It keeps its place.
     """
 
     machines: Annotated[tuple[U16, ...], AtMost(MAX_CHUNK_SERVERS)]

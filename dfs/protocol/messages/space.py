@@ -97,8 +97,7 @@ class SpaceUse:
     :ivar remedy: what would free the most, up to ``frees`` bytes.
     :ivar place: the top folder of the remedy, or the name of its mirror.
     :ivar is_returning: space is on its way back, so uploads wait for it.
-    :ivar trash_ended_ms: how long ago deleted files last ended early for lack of space.  It is None if that has not
-        happened under this leader.  Clients of 0.4.0 and earlier read it in place of TrashState.
+    :ivar trash_ended_ms: nobody reads it, and it only keeps its place.  TrashState tells when the trash was cut.
     :ivar may_be_locked: locks may keep what the remedy would free.  What a mirror keeps, other history may keep too.
         Such a remedy is named only if there is no other.
     :ivar filled: where the remedy is to remove the files of other programs.

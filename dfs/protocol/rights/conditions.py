@@ -54,8 +54,8 @@ _address = lru_cache(1024)(parse_ip)
 
 
 def values_of(facts: Facts | None, user: str, wall_ms: int) -> Values:
-    """The values of the condition keys for one request, such as its time and its client's address.  An older gateway
-    sends no facts.  As at MinIO, a missing header is empty.
+    """The values of the condition keys for one request, such as its time and its client's address.  Without ``facts``
+    only the time and the user are known.  As at MinIO, a missing header is empty.
     """
     found: dict[str, str | None] = {TIME: str(wall_ms / 1000), EPOCH_TIME: str(wall_ms // 1000), USER: user}
     if facts is None:

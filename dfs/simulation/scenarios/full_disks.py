@@ -164,7 +164,6 @@ async def trash_yields(env: Environment) -> None:
     check("files " in error.message and "add a disk" in error.hint, f"the refusal says: {error.message}; {error.hint}")
     await delete(env, *env.stored)
     await env.put("new", 2 * MIB)
-    check((await env.client.files.monitor.space()).trash_ended_ms is not None, "older clients are not told")
     check((await env.client.files.monitor.overview()).trash.cut is not None, "nobody is told of the trash")
 
 

@@ -131,7 +131,7 @@ class OutcomeTests(ChangeCase):
         self.assertEqual(self.told()[-1], (None, DELETE, "box/a", "ok"))
 
     def test_copy_in_the_file(self):
-        """Programs that follow audit.log, and older clients, get the same line."""
+        """Programs that follow audit.log get the same line."""
         self.do(self.ann.upload(b"x", "box/a"))
         (line,) = self.lines()
         self.assertIn(line, self.copies(self.leader()))
