@@ -16,6 +16,24 @@ from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES
 MAX_OWN_POLICIES = MAX_NAMED_POLICIES * 3 // 4  # users leave the rest to admins
 
 
+def main_key(accounts: Accounts, name: str) -> m.KeyInfo:
+    """The main key of a user who has keys."""
+    keys = [key.info for key in accounts.by_name[name].keys]
+    return next((key for key in keys if key.access_key == name), keys[0])
+
+
+def maker(accounts: Accounts, asker: str, name: str) -> int:
+    """The number of the main key with which a new key of the user ``name`` ends, or 0 if it stands alone.
+
+    A key stands alone if another user has asked for it.  So do the keys of admins, who replace their own main key
+    by making a new one and revoking the former.
+    """
+    account = accounts.by_name.get(name)
+    if asker != name or account is None or account.user.admin or not account.keys:
+        return 0
+    return main_key(accounts, name).number
+
+
 def admitted(accounts: Accounts, number: int, request: object) -> object | None:
     """Authorise a request in which the owner of key ``number`` manages the user's other keys.  Returns the request for
     the handler, or None if it is about something else.  Raises PermissionDenied.
@@ -24,7 +42,7 @@ def admitted(accounts: Accounts, number: int, request: object) -> object | None:
         return None
     name = accounts.by_key[number][0].name
     keys = [key.info for key in accounts.by_name[name].keys]
-    main = next((key for key in keys if key.access_key == name), keys[0])
+    main = main_key(accounts, name)
     if not _is_about(request, name, [key for key in keys if key != main]):
         return None
     if main.number != number or main.terms.policy or main.expires_ms:

@@ -3,19 +3,23 @@
 A hash of a secret would not do, since Hello and S3's signatures need the secret itself.  So the tables and the log hold
 it sealed: XOR an HMAC of the key's number under a key derived from the cluster's.  Numbers are random and 64 bits long,
 so no pad is used twice.  A copy of a metadata folder lets nobody log in.  The secrets of a mirror's target are sealed
-in the same way, each time under a new number.
+in the same way, each time under a new number, and so are the targets of notifications.
 """
 
 from __future__ import annotations
 
 import hashlib
 import hmac
+import struct
+
+from attrs import evolve
 
 from dfs.codec.compile import Codec
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.records import KeyRecord, SealedSecrets
 from dfs.protocol.errors import NotReady, PermissionDenied
 from dfs.protocol.messages.mirror_targets import MAX_TARGET_SECRET, TargetSecrets
+from dfs.protocol.messages.notify import NotifyTarget
 from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey, KeyInfo, KeySettings, User
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login, is_chosen, key_number
@@ -23,6 +27,14 @@ from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, a
 ROOT = Principal(ADMIN)
 TARGET_SECRETS = Codec(TargetSecrets, 1)
 SEALED_TARGET_LENGTH = 2 * MAX_TARGET_SECRET + 32
+NOTIFY_TARGET = Codec(NotifyTarget, 1)
+NOTIFY_HEADER = struct.Struct(">IQ")  # the number of the cluster key, and that of the pad
+NOTIFY_BLOCK = 256  # a sealed target is padded to a multiple of it
+
+
+def seal_of(stored: NotifyTarget) -> int | None:
+    """The number of the cluster key that opens a stored target of notifications, or None if it is not sealed."""
+    return NOTIFY_HEADER.unpack_from(stored.sealed)[0] if stored.sealed else None
 
 
 class UserKeys:
@@ -85,7 +97,7 @@ class UserKeys:
         """The key sealed under the current cluster key.  The same object is returned if it already is."""
         if key.sealed_by >= self._ring.current:
             return key
-        return self.seal(key.info, self.unseal(key), self.unseal_chosen(key))
+        return evolve(self.seal(key.info, self.unseal(key), self.unseal_chosen(key)), made_by=key.made_by)
 
     def unseal(self, key: KeyRecord) -> bytes:
         return self._xor(key.sealed, key.info.number, key.sealed_by)
@@ -109,6 +121,27 @@ class UserKeys:
     def unseal_target(self, secrets: SealedSecrets) -> TargetSecrets:
         padded = self._xor(secrets.sealed, secrets.number, secrets.sealed_by, is_chosen=True)
         return TARGET_SECRETS.decode(padded.rstrip(b"\0")[:-1])
+
+    def seal_notify_target(self, target: NotifyTarget) -> NotifyTarget:
+        """The stored form of a target of notifications: its URL or command and its token are encrypted.
+
+        The number of the pad is an HMAC of the target, as in SIV.  So equal targets have equal stored forms under one
+        cluster key, and the log's rule can compare them without that key.
+        """
+        present = self._ring.current
+        plain = NOTIFY_TARGET.encode(evolve(target, sealed=b"")) + b"\x01"
+        padded = plain + bytes(-len(plain) % NOTIFY_BLOCK)
+        number = int.from_bytes(hmac.digest(self._ring.secrets[present], b"dfs notify target 1" + plain, "sha256")[:8])
+        sealed = NOTIFY_HEADER.pack(present, number) + self._xor(padded, number, present, is_chosen=True)
+        return evolve(target, text="", token=b"", sealed=sealed)
+
+    def unseal_notify_target(self, stored: NotifyTarget) -> NotifyTarget:
+        """The target of this stored form.  One that was stored before level 10 is not sealed."""
+        if not stored.sealed:
+            return stored
+        cluster_key, number = NOTIFY_HEADER.unpack_from(stored.sealed)
+        padded = self._xor(stored.sealed[NOTIFY_HEADER.size :], number, cluster_key, is_chosen=True)
+        return NOTIFY_TARGET.decode(padded.rstrip(b"\0")[:-1])
 
     def _xor(self, data: bytes, number: int, cluster_key: int, is_chosen: bool = False) -> bytes:
         if cluster_key not in self._ring.secrets:

@@ -24,6 +24,7 @@ from dfs.protocol.messages import ChunkCommit, NewUpload, Operation
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
 from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.mirror_targets import LeftOut, MirrorName, MirrorTarget, NewMirror, TargetWord
+from dfs.protocol.messages.notify import NotifyTarget
 from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
 from dfs.protocol.messages.sign_on import Provider
@@ -886,6 +887,14 @@ class ReplaceKey:
     name: UserName
     former: KeyRecord
     key: KeyRecord | None
+
+
+@record
+class ResealNotifyTarget:
+    """Replace a stored target of notifications by the same one sealed under the current cluster key."""
+
+    former: NotifyTarget
+    target: NotifyTarget
 
 
 # ---- the stored targets of mirrors

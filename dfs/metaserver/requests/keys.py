@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from dfs.metaserver.access.user_keys import seal_of
 from dfs.metaserver.cluster.refusals import Refusals
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
@@ -70,6 +71,7 @@ class KeyRequests:
         holders = [RingHolder(name, versions.get(name)) for name in services.members]
         targets = await services.database.read_stale(stored_targets)
         seals = services.machine.accounts.sealed_by | {each.secrets.sealed_by for _, each in targets if each.secrets}
+        seals |= {seal for each in services.machine.accounts.notify_targets if (seal := seal_of(each)) is not None}
         return m.RingHolders(
             (*holders, *services.roster.ring_holders(services.seconds())),
             outdated=(),

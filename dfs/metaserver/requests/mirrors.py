@@ -6,15 +6,13 @@ from collections.abc import Callable
 
 from attrs import evolve
 
-from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.access.saved_users import UserSealer
+from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema, unprotected
-from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.mirrors import list_buckets, list_mirrors, whole_mirror
-from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.rights.evaluation import Principal
@@ -49,11 +47,9 @@ class MirrorRequests:
         whole, record = await self._database.read(whole_mirror, request.name)
         check_runner(whole, user)
 
-        def read(store: IKeyValueStore) -> tuple[Accounts, NotifyRecord]:
-            return self._services.machine.accounts, schema.NOTIFY_TARGETS.get(store) or NotifyRecord()
-
-        accounts, notify = await self._database.read(read)
-        return await self._sealer.piece(request, accounts, notify.targets, record.public_key)
+        accounts = await self._database.read(lambda _: self._services.machine.accounts)
+        targets = tuple(map(UserKeys(self._services).unseal_notify_target, accounts.notify_targets))
+        return await self._sealer.piece(request, accounts, targets, record.public_key)
 
     async def unprotected(self, request: m.ListUnprotected, user: Principal) -> m.Unprotected:
         """List the buckets that have no finished backup by a mirror.  They are read in pages, so that other requests

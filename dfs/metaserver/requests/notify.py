@@ -12,14 +12,16 @@ from collections.abc import Callable
 from attrs import evolve
 
 from dfs.codec.record import record
+from dfs.metaserver.access.user_keys import UserKeys
+from dfs.metaserver.background.user_keys import reseal_notify_targets
 from dfs.metaserver.database import Cached
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import schema, subscriptions
-from dfs.metaserver.tables.records import NotifyRecord
+from dfs.metaserver.tables import subscriptions
 from dfs.protocol import messages as m
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
 SENDER_SILENCE = 15.0
@@ -74,26 +76,31 @@ class NotifyRequests:
         self._message = ""  # of the last test
         self._test_began = float("-inf")
         self._progress = Cached(services.database, services.machine.feed_progress)
-        self._targets = Cached(services.database, schema.NOTIFY_TARGETS.get)
+        self._keys = UserKeys(services)
 
     async def change(self, peer: PeerInfo, request: m.ChangeNotifyTarget) -> m.Done:
         """Add or remove a target of notifications.  A command runs on the gateway's machine, so adding one takes the
         cluster's key, and not just an admin.
         """
-        self._leading()
+        leader = self._leading()
         if request.target.is_command and not request.remove and not (peer.trusted or peer.key < FIRST_USER_KEY):
             raise PermissionDenied(
                 "permission denied: a command runs on a server, so only the holder of the cluster's key may add one",
                 "add a webhook instead, or log in with `dfs login --key-file FILE`",
             )
-        return await self._services.database.propose(request, m.Done)
+
+        target = evolve(request.target, sealed=b"")
+        if leader.feature_level.has(LEVEL_10):
+            await reseal_notify_targets(leader)  # the rule finds a target by its sealed form, so all need the same key
+            target = self._keys.seal_notify_target(target)
+        return await self._services.database.propose(evolve(request, target=target), m.Done)
 
     async def get(self, request: m.GetNotifications) -> m.Notifications:
         leader = self._leading()
         if request.test:
             self._begin_test(request.message)
         progress = await self._progress.read_stale()
-        found = await self._notifications()
+        found = self._notifications()
         deliveries = tuple(_with_skipped(each, progress, leader.now_ms()) for each in found.deliveries)
         return evolve(found, deliveries=deliveries)
 
@@ -148,15 +155,15 @@ class NotifyRequests:
             self._sender = candidate
             if poll.tested == self._test:
                 self._tested = self._test
-        return await self._notifications()
+        return self._notifications()
 
     def _sender_name(self) -> str | None:
         is_recent = self._services.seconds() - self._sender.polled_at < SENDER_SILENCE
         return self._sender.poll.gateway if is_recent else None
 
-    async def _notifications(self) -> m.Notifications:
+    def _notifications(self) -> m.Notifications:
         """List the targets with their deliveries, and name the sender."""
-        stored = await self._targets.read_stale() or NotifyRecord()
-        deliveries = tuple(self._sender.delivery(each) for each in stored.targets)
+        targets = map(self._keys.unseal_notify_target, self._services.machine.accounts.notify_targets)
+        deliveries = tuple(map(self._sender.delivery, targets))
         owed = self._sender.poll.owed
         return m.Notifications(deliveries, self._sender_name(), self._test, self._tested, owed, self._message)

@@ -8,22 +8,24 @@ from attrs import field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables.principals import narrowed, with_policies
-from dfs.metaserver.tables.records import AccessRecord, AccountRecord, KeyRecord
-from dfs.metaserver.tables.schema import ACCESS, GROUPS, NAMED_POLICIES, USERS
+from dfs.metaserver.tables.records import AccessRecord, AccountRecord, KeyRecord, NotifyRecord
+from dfs.metaserver.tables.schema import ACCESS, GROUPS, NAMED_POLICIES, NOTIFY_TARGETS, USERS
 from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.messages.notify import NotifyTarget
 from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES, NamedPolicy
 from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.users import ADMIN, MAX_GROUPS, MAX_USERS, Group, User
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import access_key_id
 
-ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter, GROUPS.letter)
+ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter, GROUPS.letter, NOTIFY_TARGETS.letter)
 
 
 @frozen(eq=False)
 class Accounts:
     """An immutable view of all accounts, which any thread may read.  The state machine replaces it after a change.
 
+    :ivar notify_targets: the targets of notifications as they are stored, which is sealed like the users' keys.
     :ivar sealed_by: the numbers of the cluster keys that are needed to open the users' keys.
     :ivar first_expiry_ms: the wall time at which the first of the users' keys ends; 0 if none does.
     """
@@ -36,6 +38,7 @@ class Accounts:
     at_rest: bool = False
     policies: Mapping[str, NamedPolicy] = BUILT_IN
     groups: Mapping[str, Group] = field(factory=dict)
+    notify_targets: tuple[NotifyTarget, ...] = ()
     _users: dict[str, Principal] = field(factory=dict, init=False)
     _holders: dict[int, Principal] = field(factory=dict, init=False)
     sealed_by: frozenset[int] = field(init=False)
@@ -109,4 +112,5 @@ def read_accounts(store: IKeyValueStore) -> Accounts:
         access.at_rest,
         BUILT_IN | {policy.name: policy for _, policy in NAMED_POLICIES.page(store, MAX_NAMED_POLICIES)},
         {group.name: group for _, group in GROUPS.page(store, MAX_GROUPS)},
+        (NOTIFY_TARGETS.get(store) or NotifyRecord()).targets,
     )

@@ -14,7 +14,7 @@ from attrs import define, fields
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9
+from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MessageText
 from dfs.protocol.lineage import RUNS_LIMIT, Run
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
@@ -826,12 +826,16 @@ class EventsAndBalance:
 @record
 class KeyRecord:
     """A user's key; its secret is sealed with the cluster key of number ``sealed_by``, and so is the secret of
-    the S3 keys that were chosen for it."""
+    the S3 keys that were chosen for it.
+
+    :ivar made_by: the number of the user's main key if the user made this key, and else 0.  It is revoked with that.
+    """
 
     info: KeyInfo
     sealed_by: U32
     sealed: Bytes32
     sealed_chosen: Annotated[bytes, Blob(MAX_CHOSEN), Since(LEVEL_5)] = b""
+    made_by: Annotated[U64, Since(LEVEL_10)] = 0
 
 
 @record

@@ -92,6 +92,20 @@ class StoredBytesTests(SynchronousTestCase):
         ):
             self.assertEqual(table.CODECS[code].encode(command).hex(), "01" + "00" * 40 + tail)
 
+    def test_secrets_of_level_10(self) -> None:
+        """A sealed target of notifications and the maker of a key follow the bytes of earlier releases."""
+        targets = NotifyRecord((m.NotifyTarget("", name="t", sealed=b"s"),))
+        self.assertEqual(schema.NOTIFY_TARGETS.codec.encode(targets).hex(), "010001000000000001740000000173")
+        key = KeyRecord(m.KeyInfo(1, 2, 3), 4, bytes(32), made_by=5)
+        self.assertEqual(
+            schema.USERS.codec.encode(AccountRecord(m.User("u"), (key,))).hex(),
+            (
+                "010001750000000000010000000000000001000000000000000200000000000000030000000400000000000000000000"
+                "000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+                "0000000005"
+            ),
+        )
+
     def test_bucket_notifications(self) -> None:
         """Their fields follow the bytes of earlier releases."""
         rule = m.DatedRule(m.EventRule("t", ("e",), "p", "s", "n", "r"), 1, 2)

@@ -8,7 +8,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_8, MESSAGE_LEVEL
+from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_10, MESSAGE_LEVEL
 from dfs.protocol.limits import MessageText
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.values import NodeName
@@ -30,6 +30,7 @@ class NotifyTarget:
     :ivar is_heartbeat: the URL gets no notices.  It is called regularly while there is no problem.
     :ivar name: a URL with a name gets no notices either, but the events of the buckets whose rules name it.
     :ivar token: is sent with those events as a bearer token.
+    :ivar sealed: only in the log and the tables, where it holds ``text`` and ``token`` encrypted.
     """
 
     text: Annotated[str, Text(MAX_TARGET_LENGTH)]
@@ -37,6 +38,7 @@ class NotifyTarget:
     is_heartbeat: Annotated[bool, Since(LEVEL_6)] = False
     name: Annotated[TargetName, Since(LEVEL_7)] = ""
     token: Annotated[bytes, Blob(MAX_TARGET_LENGTH), Since(LEVEL_7)] = b""
+    sealed: Annotated[bytes, Blob(3 * MAX_TARGET_LENGTH), Since(LEVEL_10)] = b""
 
     @property
     def gets_notices(self) -> bool:

@@ -74,7 +74,7 @@ class ConsoleTests(ServeCase):
             ("POST whatif", {"names": ["m1-1"]}),
             ("GET notifications", None),
             ("POST add-notification", {"url": self.url}),
-            ("POST remove-notification", {"target": self.url, "is_command": False}),
+            ("POST remove-notification", {"number": 1, "target": self.url}),
             ("POST test-notifications", {}),
             ("POST node", {"name": "m1-1", "change": "drain", "dry_run": False}),
         ):

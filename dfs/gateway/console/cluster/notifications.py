@@ -7,20 +7,37 @@ a shell on the gateway's machine.
 
 from __future__ import annotations
 
+import re
+
+from dfs.client.errors import PreconditionFailed
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.protocol.messages import Notifications, NotifyTarget
+
+TOKEN_IN_PATH = re.compile(r"(?<=[^/]/)[^/?]{20,}")  # as in the URLs of Slack, Discord and healthchecks.io
+
+
+def _shown(target: NotifyTarget) -> str:
+    """A target without what may be a password: the arguments of a command, or the login, the query and the long parts
+    of the path of a URL.
+    """
+    if target.is_command:
+        program = re.match(r"\s*([\w./-]+)(?:\s|$)", target.text)
+        return target.text if program and not target.text[program.end() :] else f"{program[1] if program else ''} ..."
+    without_login = re.sub(r"(?<=://)[^/?#]*@", "***@", target.text, count=1)
+    return TOKEN_IN_PATH.sub("***", re.sub(r"\?.*", "?***", without_login))
 
 
 def _document(found: Notifications) -> Document:
     targets = [
         {
-            "target": each.target.text,
+            "number": number,
+            "target": _shown(each.target),
             "is_command": each.target.is_command,
             "is_heartbeat": each.target.is_heartbeat,
             "name": each.target.name,
             "failure": each.failure,
         }
-        for each in found.deliveries
+        for number, each in enumerate(found.deliveries, 1)
     ]
     return {"targets": targets, "sender": found.sender}
 
@@ -42,9 +59,12 @@ async def add(call: Call) -> None:
 
 
 async def remove(call: Call) -> None:
-    is_command = argument(call.arguments, "is_command", bool)
-    name = call.optional("name")
-    await call.fs.notify.remove(NotifyTarget(call.text("target"), is_command, _is_heartbeat(call), name))
+    """Remove the target of this number, if it is still the one that the page shows."""
+    listed = {number: each.target for number, each in enumerate((await call.fs.notify.list()).deliveries, 1)}
+    target = listed.get(argument(call.arguments, "number", int))
+    if target is None or (_shown(target), target.name) != (call.text("target"), call.optional("name")):
+        raise PreconditionFailed("somebody else has changed the targets", "load the page again")
+    await call.fs.notify.remove(target)
 
 
 async def send_test(call: Call) -> Document:

@@ -34,9 +34,9 @@ function targetList(targets, wasTested, { remove, test }) {
   return h("section.stack", {}, h("h2", {}, "Targets"), form(list, "Send a test", test));
 }
 
-function row({ target, is_command, is_heartbeat, name, failure }, wasTested, remove) {
+function row({ number, target, is_command, is_heartbeat, name, failure }, wasTested, remove) {
   const confirm = () => dialog("Stop notifying this target?", h("p", {}, named(target)), "Remove",
-    () => remove({ target, is_command, is_heartbeat, name }));
+    () => remove({ number, target, name }));
   const outcome = failure ? h("p.error", {}, `The last attempt failed: ${failure}`)
     : h("p.soft", {}, is_command ? "A command" : is_heartbeat ? "A heartbeat" : name ? "A target of events" : "A webhook",
       wasTested && (name ? ". It answers." : ". The test was delivered."));

@@ -117,7 +117,7 @@ class GrowthTests(BrowserCase):
         self.look("notifications-none")
         for url in (good, bad):
             self.answer("URL of the webhook", url, "Add")
-            self.sees(".targets", url)
+            self.sees(".targets", url.replace("<u>a&amp;", "***"))
         self.press("Send a test")
         self.sees(".targets li >> nth=0", "The test was delivered.")
         self.sees(".targets li >> nth=1", "404")
@@ -159,6 +159,6 @@ class GrowthTests(BrowserCase):
         self.press("Notifications", "link")
         self.sign_in_as("anna", "films/:all")
         self.sees("main", "ask an admin")
-        expect(self.page.locator("body")).not_to_contain_text(good)
+        expect(self.page.locator("body")).not_to_contain_text("/good")
         expect(self.page.locator("nav")).not_to_contain_text("Notifications")
         self.look("notifications-user")

@@ -291,6 +291,16 @@ class GuardTests(SynchronousTestCase):
         self.do(self.admin.delete(file_id=file_id))
         self.assertEqual(self.do(ann.trash()), [])
 
+    def test_keys_end_with_their_maker(self):
+        """The keys that a main key made are revoked with it, also after it got another secret.  An admin's stay."""
+        users, ann = self.admin.users, self.user("reports/:list", s3_keys=("ann", "first secret"))
+        made, given = self.client(self.do(ann.users.new_key("ann"))), self.do(users.new_key("ann"))
+        self.do(users.change_key("ann", self.do(users.get("ann")).keys[0], m.KeySettings(), "second secret"))
+        self.assertEqual(self.names(made), ["reports/a"])
+        self.do(users.revoke("ann", self.do(users.get("ann")).keys[-1].number))
+        self.denied(made.list())
+        self.assertEqual([key.number for key in self.do(users.get("ann")).keys], [given.key])
+
     def test_keys(self):
         """A key ends when it is revoked or its time is over, on open connections too; the user's others go on."""
         users, first = self.admin.users, self.user("reports/:list")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dfs.metaserver.apply.commands import ResealNotifyTarget
 from dfs.metaserver.apply.files import subscriptions
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import NotifyRecord
@@ -33,4 +34,13 @@ def change_target(state: Transaction, command: ChangeNotifyTarget) -> Done:
             raise BadRequest(f"there are {limit} targets already", "remove one with `dfs notify remove`")
         targets = (*targets, given)
     state.put(schema.NOTIFY_TARGETS, NotifyRecord(targets))
+    return Done()
+
+
+def reseal(state: Transaction, command: ResealNotifyTarget) -> Done:
+    """Store a target in a newer seal.  One that was removed or changed meanwhile stays so."""
+    targets = (state.get(schema.NOTIFY_TARGETS) or NotifyRecord()).targets
+    if command.former in targets:
+        resealed = (command.target if each == command.former else each for each in targets)
+        state.put(schema.NOTIFY_TARGETS, NotifyRecord(tuple(dict.fromkeys(resealed))))
     return Done()

@@ -56,9 +56,11 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     if command.is_new:
         named_policies.check_exist(state, command.terms.policies)
         account = evolve(account, terms=command.terms)
+    if command.key.made_by not in (0, *(key.info.number for key in account.keys)):
+        raise PreconditionFailed(f"the main key of {name} was revoked meanwhile", hint="ask an admin for a key")
     if command.replaces is not None:
         end_keys(state, account, [_key(account, command.replaces)])
-        account = _account(state, name)
+        account = _with_new_maker(_account(state, name), command.replaces.number, command.key.info.number)
 
     limit = MAX_KEYS if state.has_level(LEVEL_6) else FORMER_MAX_KEYS
     if len(account.keys) >= limit:
@@ -74,6 +76,12 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     added = _with_settings(state, command.key, KeySettings(info.terms, info.expires_ms, command.own_policy))
     state.put_account(name, evolve(account, keys=(*account.keys, added)))
     return added
+
+
+def _with_new_maker(account: AccountRecord, former: int, new: int) -> AccountRecord:
+    """The account in which the keys that ``former`` made end with ``new``, which is that key with another secret."""
+    keys = tuple(evolve(key, made_by=new) if key.made_by == former else key for key in account.keys)
+    return evolve(account, keys=keys)
 
 
 def restore_account(state: Transaction, command: commands.RestoreAccount) -> Done:
@@ -132,6 +140,7 @@ def change(state: Transaction, command: ChangeUser) -> Done:
 
 
 def revoke(state: Transaction, command: RevokeKeys) -> Done:
+    """End one key with the keys that it made, or all keys of a user."""
     account = _account(state, command.name)
     ended = [key for key in account.keys if command.remove or command.key in (None, key.info.number)]
     if account.user == ADMIN and (command.remove or command.key is None or not ended):
@@ -139,6 +148,8 @@ def revoke(state: Transaction, command: RevokeKeys) -> Done:
         raise BadRequest("admin always has a key, which follows from the cluster's", hint)
     if command.key is not None and not ended:
         raise FileNotFound(f"{command.name} has no such key", hint="`dfs user list` shows the keys")
+    numbers = {key.info.number for key in ended}
+    ended += [key for key in account.keys if key.made_by in numbers and key not in ended]
     end_keys(state, account if command.by_user else _as_own(account), ended)
     if command.remove:
         remove_account(state, command.name)
