@@ -81,6 +81,7 @@ def _options(options: argparse.Namespace, settings: Settings | None = None) -> I
         transfer,
         options.move,
         options.reclaimable,
+        options.decrypt,
     )
 
 
@@ -156,6 +157,7 @@ The exit code is 0 only if the comparison at the end finds every version that th
     yes_flag(parser)
     parser.add_argument("--delete", action="store_true", help="follow the source even if it has deleted very much")
     parser.add_argument("--force", action="store_true", help="replace objects and settings that were changed in dfs")
+    parser.add_argument("--decrypt", action="store_true", help="store encrypted buckets on disks without encryption")
     parser.add_argument("-c", "--checksum", action="store_true", help="at the end, compare all bytes of both sides")
     parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="how many objects to copy at once")
     parser.add_argument("--profile", metavar="NAME", help="take the keys from this AWS profile (AWS_PROFILE)")

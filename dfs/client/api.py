@@ -98,6 +98,7 @@ class Client(BaseClient):
         force: bool = False,
         move: bool = False,
         reclaimable: int | None = None,
+        decrypt: bool = False,
         checksum: bool = False,
         parallel: int | None = None,
         profile: str | None = None,
@@ -128,6 +129,7 @@ class Client(BaseClient):
             force=force,
             transfer=transfer,
             move=move,
+            decrypt=decrypt,
             reclaimable=reclaimable,
         )
 

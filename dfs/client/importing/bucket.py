@@ -9,7 +9,7 @@ from typing import Any
 
 from attrs import evolve
 
-from dfs.client.errors import ClusterFull, DFSError, FileExists, PermissionDenied, Unavailable
+from dfs.client.errors import ClusterFull, DFSError, FileExists, PermissionDenied, PreconditionFailed, Unavailable
 from dfs.client.importing import settings
 from dfs.client.importing.abandon import MAX_NOTED_URL
 from dfs.client.importing.eraser import Eraser
@@ -99,6 +99,7 @@ class BucketImport:
         self._record = evolve(record, made_ms=made_ms or record.made_ms, is_mixed=record.is_mixed or joins_moved_files)
         self._surveyed = record
 
+        await self._check_encryption()
         await self._read_settings()
         exposure = Exposure.of(Public(table.policy_of(self._at_source(table.POLICY))), self._folder)
         if self._record.is_mixed:
@@ -115,6 +116,19 @@ class BucketImport:
             message = f"it would replace {count(found.overwritten, 'object')} in a folder with files of an earlier move"
             raise FileExists(f"{message}, so nothing is copied", "rename the folder with `dfs mv`, and import again")
         self._report_steps()
+
+    async def _check_encryption(self) -> None:
+        """Refuse a bucket that MinIO encrypts, if dfs may store it readable.  Other services are not asked, because
+        Amazon encrypts every bucket whether its owner wants that or not.
+        """
+        bucket = self._route.bucket
+        if self._options.decrypt or not bucket.service.is_minio:
+            return
+        is_encrypted = table.ENCRYPTION.title in [title async for title in bucket.settings([table.ENCRYPTION])]
+        if is_encrypted and not (await self._client.users.whoami()).at_rest:
+            message = "MinIO encrypts it, and this cluster does not promise encrypted disks"
+            hint = "give dfs a disk key and run `dfs protect --at-rest`, or add --decrypt to store it unencrypted"
+            raise PreconditionFailed(message, hint)
 
     def _report_steps(self) -> None:
         found = self.totals

@@ -24,6 +24,7 @@ class ImportOptions:
     :ivar force: replace what was written, deleted or set in dfs.
     :ivar move: erase at the source what dfs has proven to hold.
     :ivar reclaimable: the bytes that the buckets of a move take on MinIO's drives, if the owner has measured them.
+    :ivar decrypt: take MinIO's encrypted buckets although the cluster does not promise encrypted disks.
     """
 
     url: str
@@ -34,6 +35,7 @@ class ImportOptions:
     transfer: TransferOptions = TransferOptions()
     move: bool = False
     reclaimable: int | None = None
+    decrypt: bool = False
 
     def __attrs_post_init__(self) -> None:
         if self.reclaimable is not None and not (self.move and self.reclaimable >= 0):

@@ -96,6 +96,20 @@ class MoveCase(GatewayCase):
         return self.do(self.fs.folders.info(self.minio.bucket)).settings.versioning
 
 
+class EncryptedBucketTests(MoveCase):
+    def test_needs_decrypt(self):
+        """A bucket that MinIO encrypts reaches disks without encryption only if the owner says so."""
+        rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
+        self.minio.get_bucket_encryption = lambda Bucket: {"ServerSideEncryptionConfiguration": {"Rules": [rule]}}
+        self.fill({"a": [b"private"]})
+        self.bring()
+        self.assertIn("MinIO encrypts it", *self.observed.errors)
+        self.assertEqual((self.stored(), self.there()), ({}, {"a": [b"private"]}))
+
+        self.bring(move=False, decrypt=True)
+        self.assertEqual((self.observed.errors, self.stored()), ([], {"a": [b"private"]}))
+
+
 class MoveTests(MoveCase):
     def test_second_source(self):
         """A move from another MinIO keeps all versions, although the first one had none and has not ended."""
