@@ -22,6 +22,7 @@ from typing import NoReturn
 
 SHARED_MEMORY = Path("/dev/shm")  # writable with a read-only root too
 GATEWAY = SHARED_MEMORY / "dfs-gateway"
+SETTINGS = SHARED_MEMORY / "dfs-settings"  # holds the saved logins of a server with a disk key
 HOME = "/var/lib/dfs"  # the image's working folder; that of MinIO's image is /
 DEFAULT_DISK = "data"  # in the image's own volume
 USUAL_VOLUMES = re.compile(r"/data\d*")
@@ -274,6 +275,34 @@ def find_writable_folders() -> None:
         os.environ.setdefault("TMPDIR", str(SHARED_MEMORY))
 
 
+def has_disk_key(argv: list[str]) -> bool:
+    """Whether the server that these arguments start has a disk key."""
+    from dfs.cli.connect import settings_of
+    from dfs.cli.parse import parse
+    from dfs.runtime.errors import CommandFailed, SettingError
+    from dfs.runtime.options import DISK_KEY_FILE
+
+    try:
+        return bool(settings_of(parse(argv))[DISK_KEY_FILE])
+    except (CommandFailed, SettingError):  # the real command prints it
+        return False
+
+
+def keep_login_in_memory() -> None:
+    """Make SETTINGS, and delete the logins of admin that earlier starts have saved in the home folder.  That is on a
+    volume, where a login would give a thief what the disk key hides.
+    """
+    from dfs.client import logins
+    from dfs.protocol.security.logins import FIRST_USER_KEY
+    from dfs.runtime.errors import SettingError
+
+    SETTINGS.mkdir(mode=0o700, exist_ok=True)
+    for path in Path(logins.path_of(b"")).parent.glob("*.login"):
+        with suppress(SettingError):  # a damaged file is no login
+            if (login := logins.read(str(path))) and login.key < FIRST_USER_KEY:
+                path.unlink()
+
+
 def main() -> None:
     argv, folders, gateway = read_command(argv_of(Path(sys.argv[0]).name, sys.argv[1:]))
     if os.getuid() == 0:
@@ -288,6 +317,11 @@ def main() -> None:
         if owner[0]:
             become(*owner)
     find_writable_folders()
+    if "XDG_CONFIG_HOME" not in os.environ:
+        if gateway and has_disk_key(argv):
+            keep_login_in_memory()
+        if SETTINGS.exists():  # for the commands of `docker exec` too
+            os.environ["XDG_CONFIG_HOME"] = str(SETTINGS)
     if gateway and not ("--recover" in argv and GATEWAY.exists()):  # that only asks the server that runs
         try:
             GATEWAY.write_text(f"{gateway}\n")
