@@ -10,6 +10,7 @@
 - :mod:`~dfs.cli.output`, :mod:`~dfs.cli.waiting`, :mod:`~dfs.cli.errors`: what people and scripts are told;
   :mod:`~dfs.cli.confirm`: what they are asked;
 - :mod:`~dfs.cli.serve`: `dfs serve`, invite and retire; :mod:`~dfs.cli.first_key`: an S3 key from the environment;
+  :mod:`~dfs.cli.environment_marks`: takes back what earlier variables opened;
   :mod:`~dfs.cli.minio_environment`, :mod:`~dfs.cli.minio_command`: the variables and the command of a MinIO container;
 - :mod:`~dfs.cli.files`: the commands on files; :mod:`~dfs.cli.admin`: those on a cluster;
   :mod:`~dfs.cli.sync`, :mod:`~dfs.cli.mirror`, :mod:`~dfs.cli.importing`: copies to and from other places;

@@ -1,12 +1,13 @@
 """Creates a first S3 key, buckets and webhooks from the environment, for a container that nobody logs in to.
 
-The environment is applied at every start.  What it does not name is left alone.  MinIO's variables count where
-ours are not set.
+The environment is applied at every start.  If it names anything, the start also takes back what earlier variables
+have opened (dfs.cli.environment_marks).  A start without any of the variables changes nothing, because a move from
+MinIO sets them only once.  MinIO's variables count where ours are not set.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -15,6 +16,7 @@ from types import MappingProxyType
 from attrs import field, frozen
 
 from dfs.cli import minio_environment as minio
+from dfs.cli.environment_marks import Marks, is_public
 from dfs.cli.errors import UsageError
 from dfs.client.api import Client, connect
 from dfs.client.errors import BadRequest, DFSError, FileExists
@@ -54,17 +56,21 @@ class FirstKey:
     def __bool__(self) -> bool:
         return bool(self.keys or self.buckets or self.new_buckets or self.webhooks)
 
-    async def provide(self, admin: Login, runtime: Runtime, warn: Callable[[str], None]) -> bool:
-        """Give the keys to admin, and create buckets and targets.  Returns False if it should be tried again."""
+    async def provide(self, admin: Login, runtime: Runtime, marks: Marks) -> bool:
+        """Give the keys to admin, create buckets and targets, and take back those of earlier variables.  Returns False
+        if it should be tried again.
+        """
         try:
             if self.keys is not None:
-                await _provide_keys(admin, runtime, *self.keys, self.padded)
-            if self.buckets or self.new_buckets or self.webhooks:
+                await _provide_keys(admin, runtime, marks, *self.keys, self.padded)
+            if self:
                 async with connect(admin.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=admin) as client:
+                    await marks.keep_only_public(client, [name for name, public in self.buckets.items() if public])
+                    await marks.keep_only_webhooks(client, [target.name for target in self.webhooks])
                     await self._provide_buckets(client)
                     await self._provide_webhooks(client)
         except DFSError as error:
-            warn(f"cannot apply {', '.join(self.variables)}: {error.message}")
+            marks.log(f"cannot apply {', '.join(self.variables)}: {error.message}")
             return error.advice is Advice.FAIL and not isinstance(error, Unavailable)
         return True
 
@@ -75,12 +81,10 @@ class FirstKey:
                 await client.notify.add(target.text, name=target.name, token=target.token.decode())
 
     async def _provide_buckets(self, client: Client) -> None:
-        for name, is_public in self.buckets.items():
+        for name, public in self.buckets.items():
             with suppress(FileExists):
                 await client.folders.make(name)
-            if is_public and not any(
-                rule.prefix == f"{name}/" and rule.rights & Right.READ for rule in await client.users.public()
-            ):
+            if public and not await is_public(client, name):
                 await client.users.set_public(f"{name}/", Right.READ)
         for name, rights in self.new_buckets.items():
             if not (await client.folders.info(name)).exists:
@@ -91,15 +95,19 @@ class FirstKey:
                 await client.users.set_public(f"{name}/", rights)
 
 
-async def _provide_keys(admin: Login, runtime: Runtime, access_key: str, secret: str, padded: str) -> None:
-    """Give admin this S3 key, with up to three tries.  Machines that start together may each revoke the key, and each
-    add it.  Each try needs a new client, because a client remembers the signing key of the former secret.
+async def _provide_keys(
+    admin: Login, runtime: Runtime, marks: Marks, access_key: str, secret: str, padded: str
+) -> None:
+    """Give admin this S3 key in place of the former one, with up to four tries.  Machines that start together may each
+    revoke the key, each add it, and each revoke the former one.  Each try needs a new client, because a client
+    remembers the signing key of the former secret.
     """
     day = f"{datetime.fromtimestamp(runtime.wall_time(), UTC):%Y%m%d}"
-    for tries_left in (2, 1, 0):
+    for tries_left in (3, 2, 1, 0):
         try:
             async with connect(admin.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=admin) as client:
-                return await _set_keys(client, access_key, secret, padded, day)
+                await _set_keys(client, access_key, secret, padded, day)
+                return await marks.keep_only_key(client, access_key)
         except DFSError as error:
             if not tries_left or isinstance(error, Unavailable):
                 raise

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 
 from dfs.cli.connect import save_admin
+from dfs.cli.environment_marks import Marks
 from dfs.cli.first_key import FirstKey
 from dfs.cli.output import print_json
 from dfs.cli.serve import welcome
@@ -19,6 +20,7 @@ from dfs.health import Health
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.runtime.container import has_private_network
+from dfs.runtime.disk_names import machine_of
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.memory import release_freed_memory
@@ -83,7 +85,7 @@ class Announcer:
         after the next round.
         """
         if not self._is_provided:
-            self._is_provided = await self._first.provide(self._machine.login, self._runtime, self._log)
+            self._is_provided = await self._first.provide(self._machine.login, self._runtime, self._marks(view))
         if not self._has_noted_disks:
             self._has_noted_disks = await self._note_transient_disks()
         if not (self._gateway_reports(reconciler) and self._is_provided and self._has_noted_disks):
@@ -96,6 +98,11 @@ class Announcer:
         self._print(view, health)
         release_freed_memory()  # of the start; the servers' processes do that whenever they are idle
         return True
+
+    def _marks(self, view: View) -> Marks:
+        """The marks of the environment as this machine sees them.  Its disks may bear a former name of it."""
+        own = {self._machine.name, *(machine_of(record.name) for _, record in self._machine.in_use())}
+        return Marks(self._machine.name, set(map(machine_of, view.nodes)) - own, self._log)
 
     async def _note_transient_disks(self) -> bool:
         """Tell the cluster which of this machine's disks are deleted with the container.  Returns False if it should be

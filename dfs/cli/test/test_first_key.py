@@ -3,15 +3,18 @@
 import os
 from datetime import UTC, datetime
 from pathlib import Path
+from types import MappingProxyType
 
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli import minio_environment as minio
+from dfs.cli.environment_marks import Marks
 from dfs.cli.errors import UsageError
 from dfs.cli.first_key import FirstKey, from_environment
 from dfs.cli.parse import parse
 from dfs.client.api import connect
+from dfs.protocol.messages import EventRule, Right
 from dfs.protocol.security.logins import signing_key
 from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -29,10 +32,11 @@ class PodTests(SynchronousTestCase):
         cluster.start()
         cluster.run(cluster.wait_ready())
         admin = evolve(cluster.login, meta=tuple(cluster.peers.values()))
+        pods = [Marks(name, set("abcde") - {name}, self.fail) for name in "abcde"]
 
         async def start(secret):
             first = from_environment({"DFS_ACCESS_KEY": "first-key", "DFS_SECRET_KEY": secret, "DFS_BUCKETS": "media"})
-            await gather(runtime.reactor, [first.provide(admin, runtime, self.fail) for _ in range(5)])
+            await gather(runtime.reactor, [first.provide(admin, runtime, marks) for marks in pods])
             async with connect(admin.meta, runtime=runtime, login=admin) as client:
                 return await client.users.signing_key("first-key", day, "")
 
@@ -41,11 +45,62 @@ class PodTests(SynchronousTestCase):
             self.assertEqual(cluster.run(start(secret)), signing_key(secret, day, "", "s3"))
 
         async def store_as_before(secret):
-            await FirstKey(("first-key", secret), {}, {}, (), ()).provide(admin, runtime, self.fail)
+            await FirstKey(("first-key", secret), {}, {}, (), ()).provide(admin, runtime, pods[0])
 
         self.assertEqual(cluster.run(start("third secret ")), signing_key("third secret", day, "", "s3"))
         cluster.run(store_as_before("third secret "))
         self.assertEqual(cluster.run(start("third secret ")), signing_key("third secret ", day, "", "s3"))
+
+
+class ChangedVariablesTests(SynchronousTestCase):
+    FIRST = MappingProxyType({
+        minio.USER: "minioadmin", minio.PASSWORD: "minioadmin", "DFS_BUCKETS": "media:public",
+        f"{minio.WEBHOOK}ENABLE_app": "on", f"{minio.WEBHOOK}ENDPOINT_app": "http://app.invalid/",
+    })  # fmt: skip
+    SECOND = MappingProxyType({minio.USER: "owner", minio.PASSWORD: "a new secret", "DFS_BUCKETS": "media"})
+
+    def setUp(self):
+        self.cluster = SimulatedCluster(World(1))
+        self.cluster.start()
+        self.do = self.cluster.run
+        self.do(self.cluster.wait_ready())
+        self.fs = self.do(self.cluster.client().enter())
+        self.runtime = self.cluster.world.host("starter").runtime
+        self.lines = []
+
+    def start(self, variables, machine="a", others=()):
+        """Returns admin's access keys, the public prefixes and the names of the webhooks."""
+        admin = evolve(self.cluster.login, meta=tuple(self.cluster.peers.values()))
+        marks = Marks(machine, others, self.lines.append)
+        self.assertTrue(self.do(with_minio(variables).provide(admin, self.runtime, marks)))
+        return (
+            {key.access_key for key in self.do(self.fs.users.get("admin")).keys if key.access_key},
+            {rule.prefix for rule in self.do(self.fs.users.public())},
+            {each.target.name for each in self.do(self.fs.notify.list()).deliveries},
+        )
+
+    @slow
+    def test_taken_back(self):
+        """Other variables end the former key, public bucket and webhook.  What was made by hand stays."""
+        self.do(self.fs.users.new_key("admin", s3_keys=("by-hand", "another secret")))
+        self.do(self.fs.folders.make("site"))
+        self.do(self.fs.users.set_public("site/", Right.READ))
+        self.do(self.fs.notify.add("http://own.invalid/", name="own"))
+        first = self.start(self.FIRST)
+        self.assertEqual(first, ({"by-hand", "minioadmin"}, {"site/", "media/"}, {"own", "app"}))
+        self.do(self.fs.notify.set_rules("media/", [EventRule(to, ("s3:ObjectCreated:*",)) for to in ("app", "own")]))
+
+        self.assertEqual((self.start({}), self.lines), (first, []))
+        self.assertEqual(self.start(self.SECOND), ({"by-hand", "owner"}, {"site/"}, {"own"}))
+        self.assertEqual([rule.target for rule in self.do(self.fs.notify.rules("media/"))], ["own"])
+        self.assertIn("minioadmin", self.lines[0])
+
+    @slow
+    def test_other_machine(self):
+        """What another machine's variables name stays, until that machine has left the cluster."""
+        self.start(self.FIRST, "b", ["a"])
+        self.assertEqual(self.start(self.SECOND, "a", ["b"]), ({"minioadmin", "owner"}, {"media/"}, {"app"}))
+        self.assertEqual(self.start(self.SECOND, "a"), ({"owner"}, set(), set()))
 
 
 class SecretFileTests(SynchronousTestCase):

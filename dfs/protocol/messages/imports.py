@@ -14,6 +14,10 @@ MOVE_NOTE = "move "
 TRANSIENT_NOTE = "transient "
 """With a disk's name behind it, the subject of the note that this disk is deleted with its container.  The value is
 its folder.  `dfs serve` writes it, and a move is refused while it is there."""
+PUBLIC_NOTE = "environment public "
+WEBHOOK_NOTE = "environment webhook "
+"""With the name of a bucket or of a webhook behind them, the subjects of the notes that the environment of `dfs serve`
+has made that public, or has added that (dfs.cli.environment_marks)."""
 
 NoteSubject = Annotated[str, Text(512)]
 
