@@ -186,6 +186,12 @@ def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Adv
     return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH_PAGE)
 
 
+ACCEPT_ONE_COPY = Advice(
+    "Or accept one copy of new files: set DFS_WRITE_QUORUM=1 on all machines, and restart.",
+    "Those files are lost if their disk fails.",
+)
+
+
 def make_free_space(facts: Facts) -> tuple[Advice, ...]:
     """Advise how to free space on full disks.  The first step erases nothing of dfs, because a notice shows only that
     one.

@@ -162,7 +162,7 @@ class Capacity:
     :ivar fits: bytes of large files that fit without being less safe than ``scheme``.
     :ivar quorum: how many disks must take each of their chunks.
     :ivar growth: bytes an hour by which the used space grew lately; None before that was measured for a day.
-    :ivar lowers_quorum: ``quorum`` falls to the number of disks that are not dead, or not outgrown and full.
+    :ivar lowers_quorum: ``quorum`` falls to the number of disks that are neither dead nor stopped.
     :ivar fits_in_all: like ``fits``, with the files that would get fewer copies because the smaller disks are full.
     :ivar machine_safe: how much of that would survive the loss of any one machine.  None with only one machine.
     """

@@ -16,7 +16,6 @@ from dfs.protocol.redundancy import (
     NO_LESS,
     PACKING_EFFICIENCY,
     Scheme,
-    are_outgrown,
     capacity_for,
     current_capacity,
     machines_survived,
@@ -56,7 +55,7 @@ def free_space(facts: Facts) -> Capacity:
     growth = growth_rate(samples_until_now(facts))
     fits = fitting(written, working) if has_free_space else 0
     lowers_quorum = facts.safety is not None and facts.safety.lowers_quorum
-    in_all, safe = _until_full(written, working, facts.write_quorum, lowers_quorum) if has_free_space else (0, 0)
+    in_all, safe = _until_full(written, working, facts.write_quorum) if has_free_space else (0, 0)
     if fits >= NO_LESS * in_all:  # two figures that differ only by the last chunks would confuse
         in_all = fits
     machine_safe = min(safe, in_all) if len(layout.machines) > 1 else None
@@ -65,7 +64,7 @@ def free_space(facts: Facts) -> Capacity:
     )
 
 
-def _until_full(scheme: Scheme, disks: Sequence[Disk], quorum: int, lowers_quorum: bool) -> tuple[int, int]:
+def _until_full(scheme: Scheme, disks: Sequence[Disk], quorum: int) -> tuple[int, int]:
     """Estimate the bytes that fit until uploads are refused, and how many of them would survive the loss of a machine.
 
     The disks fill in stages.  After each, too few have space for its scheme, and the next has fewer copies.
@@ -74,9 +73,7 @@ def _until_full(scheme: Scheme, disks: Sequence[Disk], quorum: int, lowers_quoru
     free = {disk: disk.free // sharing[disk.drive] for disk in disks if disk.free}
     in_all = safe = 0
     for _ in range(scheme.pieces):
-        full = [disk.used + disk.free for disk in disks if disk not in free]
-        is_lowered = lowers_quorum and are_outgrown(full, [disk.used + disk.free for disk in free])
-        if not free or (len(free) < min(quorum, len(disks)) and not is_lowered):
+        if not free or len(free) < min(quorum, len(disks)):
             break
 
         scheme = _on(scheme, len(free))
@@ -184,6 +181,12 @@ def full_beside_one(facts: Facts) -> list[Disk]:
     others = [disk for disk in disks if (disk.is_working or disk.is_in_doubt) and disk not in full]
     is_alone = len(others) == 1 and others[0].is_working
     return full if is_alone and facts.write_quorum == 1 < facts.scheme.pieces else []
+
+
+def has_one_roomy_disk(facts: Facts) -> bool:
+    """Whether uploads need several disks, and the full ones leave just one, which has ample space."""
+    with_space = [disk for disk in facts.layout.disks if disk.is_working and disk.free]
+    return facts.write_quorum > 1 and len(with_space) == 1 and not with_space[0].is_nearly_full
 
 
 def is_full(facts: Facts) -> bool:

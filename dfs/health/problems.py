@@ -18,6 +18,7 @@ from dfs.health.answer import Advice, Capacity, Problem, Tone
 from dfs.health.capacity import (
     full_beside_one,
     has_one_disk_left,
+    has_one_roomy_disk,
     has_too_few_disks,
     is_full,
     limiting_disks,
@@ -427,6 +428,9 @@ class _Finder:
         todo = advice.make_free_space(self._facts)
         if capacity.fits < capacity.fits_in_all:
             todo = (*todo, *advice.use_small_machines(layout, capacity))
+        if refuses and has_one_roomy_disk(self._facts):
+            effect = f"Uploads are refused, because only one {layout.noun} has free space."
+            todo = (*todo, advice.ACCEPT_ONE_COPY)
         if short and self._facts.space and self._facts.space.remedy is Remedy.FREE_MEMBER:
             summary = summary if full else "The disks that hold the metadata are full."
             effect = "Uploads are refused."

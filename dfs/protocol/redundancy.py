@@ -48,7 +48,6 @@ MAX_PARITY = 4
 DEFAULT_COPIES = 3
 SHARD_LABEL_OVERHEAD = 1024  # bytes that the label of a shard may need besides the file's name
 PACKING_EFFICIENCY = 0.95  # placement is a draw, and reaches from 86 to 100 % of what perfect packing would
-SMALLER = 0.8  # a disk that holds at most this part of what another one holds is a smaller one
 NO_LESS = 0.9  # a cluster that holds this part of what it held before holds no less, within the error of the estimate
 LARGE_CODED_CHUNK = 32 << 20  # see doc/adr/large-chunks.md
 
@@ -291,7 +290,7 @@ def affordable_scheme(sizes: Sequence[Sequence[int]]) -> Scheme:
     """The :func:`safe_scheme`, unless the cluster would hold less with it than without its smaller machines.
 
     The machines count as if they had joined from the largest to the smallest.  Each changes the scheme only if the
-    cluster holds no less afterwards.  But a second copy is always worth its space.
+    cluster holds no less afterwards.  But a second copy is worth its space, even if the cluster then holds less.
 
     :param sizes: the bytes of each disk of each machine.
     """
@@ -305,20 +304,6 @@ def affordable_scheme(sizes: Sequence[Sequence[int]]) -> Scheme:
         elif not chosen.parity:
             chosen = Scheme.copies(2)
     return chosen
-
-
-def are_outgrown(full: Collection[int], others: Collection[int]) -> bool:
-    """Whether some disks are full only because they are small, or because other programs use them.  Space that is freed
-    there would be taken again at once, so dfs goes on without them.
-
-    Disks of one size fill together, and are never outgrown.  A single other disk, which can take only one copy, must be
-    larger than all the full ones together.
-
-    :param full: the bytes that each of them holds when it is full.  ``others`` is the same for the disks with space.
-    """
-    if not full or not others:
-        return False
-    return (sum(full) if len(others) == 1 else max(full)) <= SMALLER * max(others)
 
 
 def limit_with_space(policy: Policy, machines: Sequence[int]) -> int:

@@ -8,6 +8,7 @@ from dfs.protocol.redundancy import (
     DEFAULT_COPIES,
     Policy,
     Scheme,
+    capacity_for,
     crowding,
     is_weaker,
     machines_survived,
@@ -74,16 +75,22 @@ def next_scheme(
     return scheme if can_spread_further else None
 
 
-def scheme_for_witness(policy: Policy | None, machines: Sequence[int]) -> Scheme | None:
-    """Return a scheme that survives the loss of a machine, if the present one does not and no person has chosen it.
+def scheme_for_witness(policy: Policy | None, sizes: Sequence[Sequence[int]], used: int) -> Scheme | None:
+    """Return a scheme in which the stored files survive the loss of a machine, if the present one does not and no
+    person has chosen it.
 
     A witness is there to let dfs go on without either machine, which is of no use if the files cannot be read then.  So
-    here a code changes although files are stored.
+    here a code changes although files are stored.  It stays if one machine is too small for its share of them.
+
+    :param sizes: the bytes that each disk of each machine holds once it is full.
+    :param used: the bytes of all stored copies and shards.
     """
+    machines = [len(disks) for disks in sizes]
     if policy is None or not policy.automatic or len(machines) < 2 or machines_survived(policy.scheme, machines):
         return None
     safe = safe_scheme(machines)
-    return None if is_weaker(safe, policy.scheme, machines) else safe
+    fits_apart = capacity_for(safe, sizes, safe.parity) > used / policy.scheme.overhead
+    return safe if fits_apart and not is_weaker(safe, policy.scheme, machines) else None
 
 
 def is_too_strict(policy: Policy, machines: Sequence[int]) -> bool:

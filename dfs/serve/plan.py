@@ -10,7 +10,7 @@ round plans anew, so a crash loses nothing.  No action deletes anything without 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from attrs import frozen
 
@@ -423,23 +423,24 @@ def _choose_schemes(seen: Observation, backups: Backups) -> Iterator[Action]:
     is_empty = not backups.has_files
     policy = seen.default_policy
     sites = Counter(node.rack for node in nodes if node.state is NodeState.ALIVE)
-    sizes = _sizes(seen)
+    sizes = _sizes(seen, lambda node: node.total)
     if len(sizes) > 1 and not all(map(all, sizes)):  # some disks have not reported to this leader yet
         return
     affordable = affordable_scheme(sizes) if len(sizes) > 1 else None
     scheme = next_scheme(policy, machines, is_empty, is_whole, [*sites.values()], affordable)
     if is_whole and any(is_witness(disk_of(member.name)) for member in seen.members.members):
-        scheme = scheme_for_witness(policy, machines) or scheme
+        usable = _sizes(seen, lambda node: node.bytes + node.free)
+        scheme = scheme_for_witness(policy, usable, sum(node.bytes for node in nodes)) or scheme
     if scheme is not None:
         yield SetDefaultScheme(scheme, policy.scheme if policy else None)
 
 
-def _sizes(seen: Observation) -> list[list[int]]:
+def _sizes(seen: Observation, size_of: Callable[[NodeInfo], int]) -> list[list[int]]:
     """The bytes of each disk in service, for each machine."""
     by_host: dict[str, list[int]] = {}
     for node in seen.listed:
         if node.state is NodeState.ALIVE:
-            by_host.setdefault(host_of(node.address), []).append(node.total)
+            by_host.setdefault(host_of(node.address), []).append(size_of(node))
     return list(by_host.values())
 
 

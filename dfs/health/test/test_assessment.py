@@ -677,6 +677,16 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("mount an empty disk", health.problems[0].sentence)
         self.assertEqual(health.advice, ())
 
+    def test_one_disk_with_space(self):
+        """Full disks beside a roomy one refuse uploads.  The setting for one copy is the last advice."""
+        given = served(hosts="aaa")
+        first, *others = given.layout.disks
+        full = [evolve(disk, free=0, is_nearly_full=True) for disk in others]
+        health = assess(evolve(given, layout=evolve(given.layout, disks=(first, *full))))
+        (problem,) = health.problems
+        self.assertEqual((health.can_upload, health.room.fits_in_all), (False, 0))
+        self.assertIn("DFS_WRITE_QUORUM=1", problem.advice[-1].text)
+
     def test_vanished_disk_is_not_full(self):
         """A disk whose free space cannot be measured reports none.  Its alarm is the problem, not a lack of space."""
         given = served(hosts="aaa")

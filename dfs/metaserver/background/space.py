@@ -2,18 +2,22 @@
 
 It yields last.  Space that is on its way back anyway, from the quarantine or from files that ended, comes first.  And
 one short disk among many with free space costs no deleted file, because uploads do not need that disk.  Nor does a
-disk that the whole trash could not help, or one that is full only because it is much smaller than the others.
+disk that the whole trash could not help, or one that the present files alone would fill, as long as they all have some
+redundancy.  An upload of unknown size costs only its own top folder's trash (dfs.metaserver.leader.trash.OpenEnded).
 """
 
 from __future__ import annotations
+
+from typing import NamedTuple
 
 from twisted.logger import Logger
 
 from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.space import Margins
+from dfs.metaserver.leader.space import Margins, Need
 from dfs.metaserver.tables import queries, space
 from dfs.protocol.messages import TrashCause
+from dfs.protocol.messages.folders import top_folder
 
 _log = Logger()
 
@@ -23,6 +27,13 @@ FULL_WAIT_TIMEOUT = 20.0
 Writers wait longer than that."""
 TIGHT_WAIT_TIMEOUT = 600.0
 """The same while uploads still fit."""
+
+
+class Shortage(NamedTuple):
+    """The bytes of the trash that must end, with their copies.  It ``is_urgent`` if a writer or a repair waits."""
+
+    missing: int
+    is_urgent: bool
 
 
 async def round(leader: Leader) -> bool:
@@ -41,37 +52,67 @@ async def round(leader: Leader) -> bool:
         return False
 
     copies = (await services.database.read_stale(space.scheme_for, "")).written_copies
-    urgent = missing = margins.for_writer(need)
-    if not margins.are_short_disks_outgrown:
-        urgent = max(urgent, margins.for_healing() if leader.repair_planner.lacks_free_space() else 0)
-        missing = max(urgent, margins.for_uploads(copies, leader.write_quorum(copies)))
-    if not missing:
+    if not _shortage(leader, margins, need, copies).missing:
+        returning.trash_waits_since = None
+        return False
+
+    uploads = await trash.OpenEnded.count(leader)
+    if uploads.active.total() + uploads.idle < returning.open_ended:  # one may have been given up just now
+        returning.expect(now)
+    returning.open_ended = uploads.active.total() + uploads.idle
+
+    for folder in (None, *await uploads.folders_with_trash(leader)):
+        shortage = _shortage(leader, margins.without(uploads.foreign_to(folder)), need, copies, uploads.idle)
+        if shortage.missing:
+            break
+    else:
         returning.trash_waits_since = None
         return False
 
     # Space that is on its way back comes first, for a limited time.
     since = returning.trash_waits_since or now
     returning.trash_waits_since = since
-    is_full = urgent or not margins.has_free_space(copies)
-    timeout = FULL_WAIT_TIMEOUT if is_full else TIGHT_WAIT_TIMEOUT
+    timeout = FULL_WAIT_TIMEOUT if shortage.is_urgent else TIGHT_WAIT_TIMEOUT
     if returning.is_expected(now) and now - since < timeout:
         return False
-    await _end_early(leader, missing)
+    await _end_early(leader, shortage.missing, folder)
     return False
 
 
-async def _end_early(leader: Leader, missing: int) -> None:
-    """Purge the oldest deleted files until about ``missing`` bytes are freed."""
+def _shortage(leader: Leader, margins: Margins, need: Need, copies: int, idle: int = 0) -> Shortage:
+    """What waiting writers, repairs and future uploads lack.
+
+    :param idle: the bytes of uploads that may have been given up.  The trash ends for those only if somebody waits.
+    """
+    planner = leader.repair_planner
+    urgent = margins.for_writer(need)
+    if planner.lacks_free_space() and margins.is_worth_the_trash(planner.debt()):
+        urgent = max(urgent, margins.for_healing())
+
+    disks = trash.disks_to_keep_free(leader, margins, copies)
+    missing = max(urgent, margins.without(idle).for_uploads(disks, leader.write_quorum(copies)))
+    return Shortage(missing, bool(urgent) or not margins.has_free_space(disks))
+
+
+async def _end_early(leader: Leader, missing: int, folder: str | None) -> None:
+    """Purge the oldest deleted files until about ``missing`` bytes are freed.
+
+    :param folder: the top folder whose files may end.  None is all.
+    """
     database = leader.services.database
     count = 0
-    while missing > 0 and leader.active:
+    after = (0, 0)
+    while missing > 0 and (page := await database.read_stale(queries.next_in_trash, MAX_ENDED, after)):
         ended: list[int] = []
-        for file_id, file in await database.read_stale(queries.next_in_trash, MAX_ENDED):
-            if missing > 0:
+        for file_id, file in page:
+            after = file.ends_ms, file_id
+            if missing > 0 and folder in (None, top_folder(file.name)):
                 ended.append(file_id)
                 missing -= 0 if file.past.is_stand_in else file.size * file.replication
-        if not ended or not leader.active:
+        if not leader.active:
             break
+        if not ended:
+            continue
 
         count += await trash.end_early(leader, tuple(ended), TrashCause.DISKS)
         now = leader.services.seconds()

@@ -22,7 +22,6 @@ from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, Heartbeat, Register, ReportHealth
 from dfs.protocol.messages.keys import RingHolder
-from dfs.protocol.redundancy import are_outgrown
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState, Target
 
 
@@ -100,7 +99,7 @@ class Roster:
     the cluster's key.
 
     :ivar changed: nodes whose weight in placement may have changed; the reader empties it.
-    :ivar full: the nodes that take no uploads, by their latest report.
+    :ivar full: the nodes with sound disks that have no space for uploads, by their latest report.
     :ivar stopped: the nodes that are in maintenance because their machine has stopped in order.
     :ivar tables: the length of the metadata tables, with which the watermarks of the disks grow.
     :ivar bad_paths: by reporter and node, the rate of a BadPath.
@@ -225,31 +224,14 @@ class Roster:
             living -= len(self.away())
         return living if living < len(self._entries) else None
 
-    def takers(self, wanted: int) -> int:
-        """How many of ``wanted`` copies the disks that are neither dead nor away can take.  Full disks count as if
-        they could, unless they are outgrown.
-        """
-        living = {number for nodes in self._machines.values() for number in nodes} - self.away()
-        others = living - self.full
-        if len(others) >= wanted:
-            return wanted
-        is_lowered = are_outgrown(self._sizes(living & self.full), self._sizes(others))
-        return len(others) if is_lowered else wanted
-
-    def _sizes(self, numbers: Collection[int]) -> list[int]:
-        return [self.size(self._entries[number]) for number in numbers]
-
-    def size(self, entry: ChunkServerEntry) -> int:
-        """The bytes that a node holds once uploads have filled it.  Before its first heartbeat the tables tell."""
-        return (entry.used or entry.record.bytes) + self.free_for_uploads(entry)
-
     def disks_with_space(self) -> list[int]:
         """For each machine, how many of its disks are not known to be full.  Dead ones count: they may return."""
         records = (entry.record for number, entry in self._entries.items() if number not in self.full)
         return [*Counter(record.machine for record in records).values()]
 
     def _note_space(self, number: int, entry: ChunkServerEntry) -> None:
-        if entry.total and not self.free_for_uploads(entry):
+        """Note whether a node is full.  A failed or read-only disk reports no free space either, and is not full."""
+        if entry.total and entry.disk_state is DiskState.SOUND and not self.free_for_uploads(entry):
             self.full.add(number)
         else:
             self.full.discard(number)
@@ -316,6 +298,7 @@ class Roster:
             entry.scrubbed = report.scrubbed
             entry.to_scrub = report.to_scrub
             entry.disk = report.disk
+            self._note_space(report.node, entry)
             self.bad_paths[report.node] = {
                 node: path.rate for path in report.bad_paths if (node := self.find(path.node)) is not None
             }

@@ -14,7 +14,8 @@
     conversions.py    chunks that wait for another scheme, and their jobs
     agenda.py         when which top folder needs upkeep
     census.py         what the stored chunks survive
-    space.py          whether space is on its way back
+    space.py          how much space the disks lack, and whether some is on its way back
+    unfinished.py     the unfinished uploads, and the space that they hold
     trash.py          why the trash is purged early, and what the owner sees of it
     mirror_machines.py  which machine runs each mirror, and each test of a target
     activity.py       what healing did, for the log of events

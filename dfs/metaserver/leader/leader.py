@@ -276,16 +276,14 @@ class Leader:
         return tuple(self.view(number) for number in self.services.roster.numbers())
 
     def write_quorum(self, copies: int) -> int:
-        """How many disks must store a new chunk before it is acknowledged.  Dead disks lower this, those of a machine
-        that is stopped or in maintenance, and full ones that the others have outgrown.  A silent or slow disk counts.
+        """How many disks must store a new chunk before it is acknowledged.  Dead disks lower this, and so do those of
+        a machine that is stopped or in maintenance.  A silent, slow, read-only or full disk does not.
         """
         config = self.services.config
         quorum = config.write_quorum.of(copies)
         if not config.lowers_quorum:
             return quorum
-        roster = self.services.roster
-        quorum = min(quorum, roster.survivors() or quorum)
-        return roster.takers(quorum) if roster.full else quorum
+        return min(quorum, self.services.roster.survivors() or quorum)
 
     def attainable(self, policy: Policy) -> Policy:
         """The policy with a limit for one machine that the disks with free space can meet."""

@@ -5,6 +5,7 @@ return.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from copy import copy
 from typing import NamedTuple
 
 from attrs import define
@@ -12,10 +13,11 @@ from attrs import define
 from dfs.codec.record import record
 from dfs.disk.watermarks import Watermarks
 from dfs.metaserver.cluster.roster import Roster
+from dfs.metaserver.healing.debt import Debt
 from dfs.metaserver.placement.capacity import shortfall
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables.records import Head
-from dfs.protocol.redundancy import DEFAULT_COPIES, are_outgrown
+from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
 SETTLE_SECONDS = 3.0
@@ -43,28 +45,30 @@ class _Disk(NamedTuple):
     trash: int
     used: int
 
-    @property
-    def size(self) -> int:
-        return self.used + max(0, self.free - self.watermarks.uploads)
-
 
 class Margins:
     """Computes how much of the trash to purge early.  Results are bytes over all disks, with copies.
 
     A disk is left out if its share of the whole trash would not be enough for it.  That share is an estimate: the trash
-    is taken to have three copies, spread by the sizes of the disks.
+    is taken to have three copies, spread by the sizes of the disks.  No disk has two copies of a file.
     """
 
     def __init__(self, roster: Roster, views: Iterable[NodeView], head: Head | None) -> None:
         alive = (roster.entry(view.number) for view in views if view.state is NodeState.ALIVE)
         entries = [entry for entry in alive if entry and entry.total]
-        trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting
+        self._trash = trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting
         total = sum(entry.total for entry in entries)
-        copies = DEFAULT_COPIES * trash
-        self._disks = [
-            _Disk(each.available, roster.watermarks(each), min(trash, copies * each.total // total), each.used)
-            for each in entries
-        ]
+
+        def share(size: int) -> int:
+            return trash if len(entries) <= DEFAULT_COPIES else min(trash, DEFAULT_COPIES * trash * size // total)
+
+        self._disks = [_Disk(each.available, roster.watermarks(each), share(each.total), each.used) for each in entries]
+
+    def without(self, length: int) -> Margins:
+        """The margins as if uploads of ``length`` bytes had not been stored.  Each disk may hold a copy of them all."""
+        margins = copy(self)
+        margins._disks = [disk._replace(free=disk.free + length) for disk in self._disks]
+        return margins
 
     def __len__(self) -> int:
         return len(self._disks)
@@ -73,11 +77,16 @@ class Margins:
     def is_any_short(self) -> bool:
         return any(free < watermarks.trash for free, watermarks, *_ in self._disks)
 
-    @property
-    def are_short_disks_outgrown(self) -> bool:
-        """Whether only small disks are short of space, so that what the trash frees there would be taken at once."""
-        short = [disk.size for disk in self._disks if disk.free < disk.watermarks.trash]
-        return are_outgrown(short, [disk.size for disk in self._disks if disk.free >= disk.watermarks.trash])
+    def is_worth_the_trash(self, debt: Debt) -> bool:
+        """Whether the trash should end for copies beyond the write quorum.
+
+        It should if the present files may then get all their pieces, or if some chunk has no redundancy.  A disk that
+        is too small for its share of the present files would be full again at once, so it costs no deleted file.  Each
+        deleted file gives a short disk one copy at most, or takes one from the debt.
+        """
+        short = (disk for disk in self._disks if disk.free < disk.watermarks.trash)
+        room = sum(max(0, disk.free + self._trash - disk.watermarks.healing) for disk in short)
+        return bool(debt.single) or (not debt.scanning and debt.bytes <= room)
 
     def for_writer(self, need: Need) -> int:
         """The bytes to free for a writer that was refused, or 0 if the trash cannot help."""
@@ -124,9 +133,11 @@ class ReturningSpace:
     """Tracks whether disk space is about to be freed, and what a waiting writer needs.  Times are monotonic seconds.
 
     :ivar trash_waits_since: since when the trash waits for other space to come back first.
+    :ivar open_ended: the bytes that uploads of unknown size held when the disks were last short of space.
     """
 
     trash_waits_since: float | None = None
+    open_ended: int = 0
     _until: float = 0.0
     _needed: tuple[Need, float] = Need(0), 0.0
 

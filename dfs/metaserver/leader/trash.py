@@ -8,14 +8,18 @@ not help, because tables do not shrink.
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import NamedTuple
+
+from attrs import frozen
 
 from dfs.disk.watermarks import Fullness
 from dfs.kv.engines import SEMIDBM
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.space import Margins
+from dfs.metaserver.leader.space import Margins, Need
+from dfs.metaserver.leader.unfinished import unfinished
 from dfs.metaserver.tables import queries, space
 from dfs.metaserver.tables.records import Head
 from dfs.protocol.messages.space import SPARED_MS, TrashCause, TrashState
@@ -47,6 +51,57 @@ def limit(leader: Leader, head: Head) -> Limit | None:
     return min(limits, default=None)
 
 
+@frozen
+class OpenEnded:
+    """The bytes that unfinished uploads of unknown size hold, such as those from a pipe or in parts.
+
+    Such an upload may yet be refused, and must not have cost another bucket its trash then.  So its bytes count as free
+    space for all trash but that of its own top folder.
+
+    :ivar active: by top folder, the bytes of those that are being written.
+    :ivar idle: the bytes of the others.
+    """
+
+    active: Counter[str]
+    idle: int
+
+    @classmethod
+    async def count(cls, leader: Leader) -> OpenEnded:
+        """Read all unfinished uploads.  Raises DFSError."""
+        active = Counter[str]()
+        idle = 0
+        async for each in unfinished(leader):
+            if each.is_idle:
+                idle += each.open_ended
+            elif each.open_ended:
+                active[each.folder] += each.open_ended
+        return cls(active, idle)
+
+    def foreign_to(self, folder: str | None) -> int:
+        """The active bytes to which the trash of this top folder does not yield.  None stands for the whole trash."""
+        return self.active.total() - (0 if folder is None else self.active[folder])
+
+    async def folders_with_trash(self, leader: Leader) -> list[str]:
+        """The top folders that have both an active upload and files in the trash.  Raises DFSError."""
+        read_stale = leader.services.database.read_stale
+        return [folder for folder in self.active if await read_stale(space.trashed_bytes, folder)]
+
+
+async def will_yield(leader: Leader, need: Need) -> bool:
+    """Whether some of the trash will end for a writer that lacks this much space.  Raises DFSError."""
+    margins = Margins(leader.services.roster, leader.views(), await leader.head.read_stale())
+    if not margins.for_writer(need):
+        return False
+    uploads = await OpenEnded.count(leader)
+    folders = (None, *await uploads.folders_with_trash(leader))
+    return any(margins.without(uploads.foreign_to(folder)).for_writer(need) for folder in folders)
+
+
+def disks_to_keep_free(leader: Leader, margins: Margins, copies: int) -> int:
+    """On how many disks the trash keeps space for new files, which should get so many ``copies``."""
+    return copies if margins.is_worth_the_trash(leader.repair_planner.debt()) else leader.write_quorum(copies)
+
+
 async def end_early(leader: Leader, files: tuple[int, ...], cause: TrashCause) -> int:
     """Purge these files from the trash before their time, and return how many were purged.  Raises DFSError."""
     command = PurgeTrash(files, True, cause)
@@ -59,7 +114,7 @@ async def state(leader: Leader, head: Head) -> TrashState:
     files = head.waiting + head.stand_ins
     bound = limit(leader, head) if head.keep_ms > SPARED_MS else None
     threat = None
-    if await _lacks_disks(leader):
+    if await _lacks_disks(leader, head):
         threat = TrashCause.DISKS
     elif bound and files > bound.files:
         oldest = await read_stale(queries.next_in_trash, 1)  # none if a restore has spared them all
@@ -69,12 +124,11 @@ async def state(leader: Leader, head: Head) -> TrashState:
     return TrashState(files, bound.files if bound else None, threat, cut if is_recent else None)
 
 
-async def _lacks_disks(leader: Leader) -> bool:
+async def _lacks_disks(leader: Leader, head: Head) -> bool:
     """Whether fewer disks have free space than a new file needs for its first copies."""
     roster = leader.services.roster
     alive = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
     if not (short := sum(roster.fullness(entry) >= Fullness.YIELDING for entry in alive if entry)):
         return False
-    if Margins(roster, leader.views(), None).are_short_disks_outgrown:
-        return False
-    return len(alive) - short < (await leader.services.database.read_stale(space.scheme_for, "")).written_copies
+    copies = (await leader.services.database.read_stale(space.scheme_for, "")).written_copies
+    return len(alive) - short < disks_to_keep_free(leader, Margins(roster, leader.views(), head), copies)

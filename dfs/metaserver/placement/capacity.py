@@ -14,7 +14,11 @@ def max_file_size(scheme: Scheme, quorum: int, free: Sequence[int]) -> int:
     whole = 0
     if len(free) >= scheme.pieces:
         whole = int(capacity_for(scheme, [[each] for each in free]) / PACKING_EFFICIENCY)
-    return whole + max(0, sum(free) - int(whole * scheme.overhead)) // quorum
+    rest = (sum(free) - int(whole * scheme.overhead)) // quorum
+    if quorum > 1:  # the roomiest disk takes only one piece of a chunk, so the others may be full first
+        others = sum(free) - max(free, default=0) - whole * (scheme.pieces - 1) // scheme.data
+        rest = min(rest, others // (quorum - 1))
+    return whole + max(0, rest)
 
 
 def shortfall(margins: Sequence[int], needed: int) -> int:

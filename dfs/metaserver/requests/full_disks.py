@@ -10,27 +10,31 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from dfs.disk.watermarks import Fullness
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndMultipart, ExpireUpload
+from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
-from dfs.metaserver.leader.space import Margins, Need
+from dfs.metaserver.leader.space import Need
+from dfs.metaserver.leader.unfinished import unfinished
 from dfs.metaserver.placement.capacity import max_file_size
 from dfs.metaserver.placement.policy import size_for
-from dfs.metaserver.requests.space_use import SpaceCount, unfinished
+from dfs.metaserver.requests.space_use import SpaceCount
 from dfs.metaserver.tables import queries, space
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, ClusterFull, DFSError, FileTooLarge, NoSpace, Unavailable
 from dfs.protocol.limits import MAX_HINT
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.messages.users import GUEST
-from dfs.protocol.redundancy import Scheme, are_outgrown
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import MAX_REPLICATION, NodeState
 from dfs.runtime.units import format_size
 
 FOR_ADMINS = Remedy.END_UPLOADS, Remedy.DROP_HISTORY, Remedy.DROP_VERSIONS, Remedy.REMOVE_MIRROR
 FULL = "the disks are full"
+ONE_COPY = "Only one disk has ample space: with DFS_WRITE_QUORUM=1, dfs stores new files there without redundancy"
 MAX_ENDED = 256  # uploads in one request
 
 
@@ -78,6 +82,14 @@ def _free_for_uploads(leader: Leader) -> list[int]:
     return [roster.free_for_uploads(entry) for entry in entries if entry and entry.total]
 
 
+def _has_one_roomy_disk(leader: Leader) -> bool:
+    """Whether uploads need several disks, and all but one are full or nearly so."""
+    roster = leader.services.roster
+    entries = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
+    roomy = sum(roster.fullness(entry) is Fullness.ROOMY for entry in entries if entry)
+    return roomy == 1 < min(len(entries), leader.write_quorum(DEFAULT_COPIES))
+
+
 async def _full(leader: Leader, message: str, need: Need) -> DFSError:
     """
     The error for a write that full disks refuse.
@@ -87,8 +99,7 @@ async def _full(leader: Leader, message: str, need: Need) -> DFSError:
     if leader.disk_space.is_read_only or leader.is_forked:  # nothing can be freed
         return ClusterFull(message)
 
-    margins = Margins(leader.services.roster, leader.views(), await leader.head.read_stale())
-    will_yield = margins.for_writer(need)
+    will_yield = await trash.will_yield(leader, need)
     if will_yield:
         leader.returning.need(need, leader.services.seconds())
     if will_yield or await _is_returning(leader):
@@ -160,9 +171,10 @@ class SpaceRequests:
         use = await self._use_for(user)
         if isinstance(error, _Shortfall) and use.command and use.frees - use.trash < error.lacking:
             use = evolve(use, remedy=Remedy.DELETE_FILES)
-        if len(use.advice.encode()) > MAX_HINT:
-            use = evolve(use, remedy=Remedy.ASK_ADMIN)
-        return kind(f"{error.message} ({use.holders})", use.advice)
+        hint = f"{use.advice}. {ONE_COPY}" if _has_one_roomy_disk(self._leading()) else use.advice
+        if len(hint.encode()) > MAX_HINT:
+            hint = evolve(use, remedy=Remedy.ASK_ADMIN).advice
+        return kind(f"{error.message} ({use.holders})", hint)
 
     async def batch_with_advice(self, granted: m.UploadsGranted, user: Principal) -> m.UploadsGranted:
         """Add advice to a batch's ClusterFull refusals."""
@@ -191,9 +203,6 @@ class SpaceRequests:
         ]
         schemes = (scheme, Scheme.copies(copies)) if scheme.is_coded else (Scheme.copies(copies),)
         fits = max(max_file_size(each, quorum, usable_by_disk) for each in schemes)
-        *smaller, largest = sorted(roster.size(entry) for entry in map(roster.entry, usable) if entry) or [0]
-        if services.config.lowers_quorum and are_outgrown(smaller, [largest]):  # the quorum falls once they are full
-            fits = max(fits, *usable_by_disk)
         fits += int(await _trash_length(leader) * max(1, scheme.written_copies / min(scheme.overhead, quorum)))
         if (
             request.length <= fits

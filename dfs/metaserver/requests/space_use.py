@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator
 
 from attrs import evolve
 
-from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
-from dfs.metaserver.apply.files.uploads import RECOVERED
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import PADDING, Margins
+from dfs.metaserver.leader.unfinished import unfinished
 from dfs.metaserver.tables import space
 from dfs.protocol.messages.space import MAX_FILLED, FilledDisk, Remedy, SpaceUse
 from dfs.protocol.redundancy import DEFAULT_COPIES
@@ -22,46 +20,6 @@ from dfs.runtime.rest import rest_after
 
 MIN_GAIN_DIVISOR = 100
 """A remedy is advised if it frees at least one part in so many of all that is stored."""
-
-
-@record
-class Unfinished:
-    """An unfinished upload.  ``epoch`` is that of its writer, or None for a multipart upload."""
-
-    id: int
-    epoch: int | None
-    bytes: int
-    is_idle: bool
-
-
-async def unfinished(leader: Leader) -> AsyncIterator[Unfinished]:
-    """Yield all unfinished uploads.  An upload is idle if nobody has written to it for the length of a lease."""
-    read_stale = leader.services.database.read_stale
-    leases = leader.leases
-    start = 0
-    busy: set[int] = set()  # multipart uploads of which a part is being written
-    while rows := await read_stale(space.uploads, start):
-        for file_id, upload in rows:
-            is_idle = upload.epoch != RECOVERED and leases.has_lapsed(file_id, leader.now_ms())
-            if upload.part is not None and not is_idle:
-                busy.add(upload.part.owner)
-            yield Unfinished(file_id, upload.epoch, upload.bytes, is_idle)
-        start = rows[-1][0] + 1
-    next_id: int | None = 0
-    while next_id is not None:
-        multiparts, next_id = await read_stale(space.open_multiparts, next_id)
-        for upload_id, active_ms in multiparts:
-            is_idle = upload_id not in busy and active_ms <= leader.now_ms() - leases.lease_ms
-            yield Unfinished(upload_id, None, await _parts_length(leader, upload_id), is_idle)
-
-
-async def _parts_length(leader: Leader, upload_id: int) -> int:
-    total = 0
-    number: int | None = 0
-    while number is not None:
-        length, number = await leader.services.database.read_stale(space.parts_length, upload_id, number)
-        total += length
-    return total
 
 
 class SpaceCount:

@@ -322,14 +322,17 @@ def ended_lists(store: IKeyValueStore, limit: int) -> list[int]:
     return [extents for extents, _ in schema.ENDED_LISTS.page(store, limit)]
 
 
-def next_in_trash(store: IKeyValueStore, limit: int) -> list[tuple[int, FileRecord]]:
+def next_in_trash(store: IKeyValueStore, limit: int, after: tuple[int, int] = (0, 0)) -> list[tuple[int, FileRecord]]:
     """The ids and records of the files whose trash time ends first, including stand-ins.  Files that a recovery keeps
     until a person purges them are left out.
+
+    :param after: the ``ends_ms`` and the id of the last file of the previous page.
     """
     table = schema.WAITING
-    pairs = store.scan(table.letter, table.prefix(UNENDING_MS), limit)
+    start = table.key(after[0], after[1] + 1)
+    pairs = store.scan(start, table.prefix(UNENDING_MS), limit) if after[0] < UNENDING_MS else []
     if len(pairs) < limit:
-        pairs += store.scan(table.prefix(UNENDING_MS + 1), prefix_end(table.letter), limit - len(pairs))
+        pairs += store.scan(max(start, table.prefix(UNENDING_MS + 1)), prefix_end(table.letter), limit - len(pairs))
     return [(file_id := schema.file_id_of(key), readable_file(store, file_id)) for key, _ in pairs]
 
 

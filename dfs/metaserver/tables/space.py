@@ -7,7 +7,7 @@ from __future__ import annotations
 from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import clock, schema
-from dfs.metaserver.tables.records import FolderRecord, UploadRecord
+from dfs.metaserver.tables.records import FolderRecord, MultipartRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.history import Snapshot
@@ -89,17 +89,21 @@ def _hold(
     return MirrorHold(mirror.name, is_late or schema.MIRROR_FAILURES.get(store, mirror.name) is not None)
 
 
+def trashed_bytes(store: IKeyValueStore, folder: str) -> int:
+    """The bytes of a top folder's files in the trash."""
+    usage = schema.USAGE.get(store, folder)
+    return usage.past.trashed_bytes if usage and usage.past else 0
+
+
 def uploads(store: IKeyValueStore, start: int) -> list[tuple[int, UploadRecord]]:
     """A page of the unfinished uploads, from the file id ``start`` on."""
     return schema.UPLOADS.page(store, PAGE_ROWS, start=(start,))
 
 
-def open_multiparts(store: IKeyValueStore, start: int) -> tuple[list[tuple[int, int]], int | None]:
-    """A page of the open multipart uploads from the id ``start`` on, each as its id and the cluster time of its last
-    use.  Also returns where the next page begins.
-    """
+def open_multiparts(store: IKeyValueStore, start: int) -> tuple[list[tuple[int, MultipartRecord]], int | None]:
+    """A page of the open multipart uploads from the id ``start`` on, and where the next page begins."""
     rows = schema.MULTIPARTS.page(store, PAGE_ROWS + 1, start=(start,))
-    found = [(upload_id, record.active_ms) for upload_id, record in rows[:PAGE_ROWS] if record.is_open]
+    found = [(upload_id, record) for upload_id, record in rows[:PAGE_ROWS] if record.is_open]
     return found, rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None
 
 

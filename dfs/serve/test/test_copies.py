@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.protocol.redundancy import Scheme, affordable_scheme, are_outgrown, limit_with_space, policy_for
+from dfs.protocol.redundancy import Scheme, affordable_scheme, limit_with_space, policy_for
 from dfs.serve.copies import next_scheme, scheme_for_witness
 
 
@@ -65,11 +65,6 @@ class UnequalTests(SynchronousTestCase):
         ):
             self.assertEqual(str(affordable_scheme(sizes)), expected, sizes)
 
-    def test_outgrown(self):
-        """Full disks are outgrown by a larger one, but not by their like, nor by one that holds less than they all."""
-        cases = ([4], [8]), ([4, 4], [8, 8]), ([8], [8, 8]), ([4, 4, 4], [8]), ([4], []), ([], [8])
-        self.assertEqual([are_outgrown(*each) for each in cases], [True, True, False, False, False, False])
-
     def test_limit(self):
         """The limit for a machine rises no further than it must, and not at all if the disks are too few anyway."""
         policy = policy_for(Scheme(4, 2), [6, 6, 2])
@@ -77,7 +72,18 @@ class UnequalTests(SynchronousTestCase):
         self.assertEqual(found, [2, 3, 6, 2])
 
     def test_witness(self):
-        """With a witness, files survive either machine whatever their disks, unless a person has chosen otherwise."""
-        for machines, expected in (([6, 6], "2+2"), ([6, 1], "3 copies"), ([6], "None")):
-            self.assertEqual(str(scheme_for_witness(policy_for(Scheme(4, 2), [6], True), machines)), expected)
-        self.assertIsNone(scheme_for_witness(policy_for(Scheme(4, 2), [6]), [6, 6]))
+        """With a witness, files get a scheme that survives either machine, if they fit apart in it and no person has
+        chosen theirs.
+        """
+        six = [3000] * 6
+        for sizes, used, expected in (
+            ([six, six], 9000, "2+2"),
+            ([six, [3000]], 3000, "3 copies"),
+            ([six, [400]], 300, "3 copies"),
+            ([six, [400]], 3000, "None"),
+            ([six, [0]], 0, "None"),
+            ([six], 0, "None"),
+        ):
+            found = scheme_for_witness(policy_for(Scheme(4, 2), [6], True), sizes, used)
+            self.assertEqual(str(found), expected, (sizes, used))
+        self.assertIsNone(scheme_for_witness(policy_for(Scheme(4, 2), [6]), [six, six], 0))

@@ -6,6 +6,8 @@ The marks are the real ones.  Most of each disk belongs to another program from 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
+from itertools import count
 
 from attrs import evolve
 from twisted.internet.task import LoopingCall
@@ -155,6 +157,34 @@ async def too_large(env: Environment) -> None:
     check(all(was - disk.free < MIB for was, disk in zip(before, disks(env), strict=True)), "bytes were sent in vain")
     check([each.info.name async for each in env.client.files.trash()] == ["a"], "the trash has ended")
     await env.client.files.history.empty_trash()
+
+
+async def refused_upload(is_in_parts: bool, env: Environment) -> None:
+    """An upload of unknown size does not fit.  It ends the trash of its own bucket, and that of no other."""
+    for name in ("photos/a", "dumps/last"):
+        await env.put(name, 6 * MIB)
+        await delete(env, name)
+    await leave(env, WATERMARKS.trash + MIB)
+    files = env.client.files
+    piece = env.content(4 * MIB)
+
+    async def endless() -> AsyncIterator[bytes]:
+        while True:
+            yield piece
+
+    async def in_parts() -> None:
+        upload = await files.multipart.begin("dumps/next")
+        try:
+            for number in count(1):
+                await files.multipart.upload_part(upload, number, piece)
+        finally:
+            await files.multipart.abort(upload)
+
+    await refused(in_parts() if is_in_parts else files.upload(endless(), "dumps/next", chunk_size=MIB), ClusterFull)
+    await env.sleep(30.0)
+    left = [each.info.name async for each in files.trash()]
+    check(left == ["photos/a"], f"the trash holds {left}")
+    await files.history.empty_trash()
 
 
 async def trash_yields(env: Environment) -> None:
@@ -447,6 +477,8 @@ SCENARIOS = (
     Scenario("S21", "the leader's view is old", stale_leader, SHARED),
     Scenario("S21", "garbage at a restart", garbage_at_a_restart, SHARED),
     Scenario("S21", "a file that is too large", too_large, SHARED),
+    Scenario("S21", "a refused stream", partial(refused_upload, False), SHARED),
+    Scenario("S21", "a refused upload in parts", partial(refused_upload, True), SHARED),
     Scenario("S21", "the trash yields", trash_yields, SHARED),
     Scenario("S21", "the trash yields last", trash_yields_last, FOUR),
     Scenario("S21", "the trash does not end in vain", trash_stays, SHARED),

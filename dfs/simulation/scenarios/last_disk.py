@@ -6,7 +6,7 @@ from functools import partial
 
 from attrs import evolve
 
-from dfs.client.errors import DFSError, Unavailable
+from dfs.client.errors import ClusterFull, DFSError, Unavailable
 from dfs.protocol.messages import AllocateChunks, CreateUpload, NodeChange, Placements, UploadGranted
 from dfs.protocol.values import NodeState
 from dfs.simulation.cluster.cluster import DATA
@@ -97,15 +97,22 @@ async def back_again(env: Environment) -> None:
 
 
 async def not_dead(env: Environment) -> None:
-    """A disk that is silent or in maintenance does not lower the write quorum.  One that is small and full does."""
+    """A disk that is full, read-only, silent or in maintenance does not lower the write quorum."""
     await _begin(env)
     second = env.cluster.chunks["chunk-2"]
     capacity = second.host.disk.capacity
     second.host.disk.capacity = 1 << 20
     await env.sleep(7.0)
-    await env.put("full")
+    error = await refused(env.put("full"), ClusterFull)
+    check("DFS_WRITE_QUORUM=1" in error.hint, f"the refusal advises: {error.hint}")
     second.host.disk.capacity = capacity
     await env.sleep(7.0)
+    await env.put("both")
+    second.host.disk.read_only = True
+    await refused(env.put("not yet noticed"), DFSError)
+    await env.sleep(7.0)
+    await refused(env.put("read-only"), Unavailable)
+    second.host.disk.read_only = False
     second.kill()
     await _until(env, second.name, NodeState.SUSPECT)
     await refused(env.put("silent"), Unavailable)

@@ -2,12 +2,14 @@
 
 from types import SimpleNamespace
 
+from attrs import evolve
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.apply import commands
 from dfs.metaserver.background import space
+from dfs.metaserver.healing.debt import Debt
 from dfs.metaserver.leader.space import Margins, ReturningSpace
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import CHUNK, Bench
@@ -16,6 +18,7 @@ from dfs.protocol.values import NodeState
 
 TOTAL = 1 << 40
 MARKS = watermarks_of(TOTAL)
+NO_DEBT = Debt(0, 0, 0, 0, 0, False)
 
 
 class FreeSpaceTests(SynchronousTestCase):
@@ -37,11 +40,12 @@ class FreeSpaceTests(SynchronousTestCase):
         roster = SimpleNamespace(entry=lambda number: disk, watermarks=lambda entry: MARKS)
         leader = SimpleNamespace(
             active=True,
+            leases=None,
             views=lambda: (SimpleNamespace(number=1, state=NodeState.ALIVE),),
             services=SimpleNamespace(database=database, roster=roster, seconds=lambda: 1.0),
             write_quorum=lambda copies: 1,
             head=SimpleNamespace(read_stale=lambda: database.read_stale(queries.head)),
-            repair_planner=SimpleNamespace(lacks_free_space=lambda: False),
+            repair_planner=SimpleNamespace(lacks_free_space=lambda: False, debt=lambda: NO_DEBT),
             returning=ReturningSpace(),
             feature_level=SimpleNamespace(has=lambda level: True),
             is_freeing_space=lambda: False,
@@ -57,6 +61,20 @@ class FreeSpaceTests(SynchronousTestCase):
         margins = Margins(roster, [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in (0, 1)], None)
         self.assertEqual([margins.could_help(length << 20, 400 << 20, 2) for length in (50, 100)], [False, True])
         self.assertTrue(margins.could_help(200 << 20, 1 << 40, 2), "a sparse file hides what the disks get back")
+
+    def test_worth_the_trash(self):
+        """A small disk ends the trash if the present files then fit, or if some have no redundancy."""
+        disks = [SimpleNamespace(total=TOTAL, used=0, available=free) for free in (MARKS.healing, TOTAL, TOTAL)]
+        roster = SimpleNamespace(entry=disks.__getitem__, watermarks=lambda entry: MARKS)
+        views = [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in range(3)]
+        margins = Margins(roster, views, SimpleNamespace(waiting_bytes=1000, waiting=0))
+        for debt, expected in (
+            ({"bytes": 1000}, True),
+            ({"bytes": 1001}, False),
+            ({"bytes": 1001, "single": 1}, True),
+            ({"scanning": True}, False),
+        ):
+            self.assertIs(margins.is_worth_the_trash(evolve(NO_DEBT, **debt)), expected, debt)
 
     def test_no_more_than_is_missing(self):
         """A full disk takes the oldest deleted files along, in three copies each, and leaves the others."""

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.disk.probe import DiskState
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.policy import has_free_space
 from dfs.metaserver.tables.records import NodeRecord, Standing
+from dfs.protocol.messages import ReportHealth
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 
 
@@ -48,13 +52,15 @@ class RoomTests(SynchronousTestCase):
             roster.promise((1,), length)
             self.assertEqual(has_free_space(roster.view(1, NodeState.ALIVE), CHUNK_SIZE, is_upload=True), is_left)
 
-    def test_full_before_a_heartbeat(self) -> None:
-        """A full disk that has only registered does not pass for a small one, which would lower the write quorum."""
+    def test_broken_disk_is_not_full(self) -> None:
+        """A failed or read-only disk reports no free space, but the limit for a machine does not give way to it."""
         roster = Roster(1.0)
-        for number in (1, 2):
-            roster.recorded(number, evolve(NodeRecord("a", "h:1", "", bytes(16), 1, 0, 0, 0, 0), bytes=1 << 40))
-        roster.full.add(1)
-        self.assertEqual(roster.takers(2), 2)
+        roster.recorded(1, NodeRecord("a", "h:1", "", bytes(16), 1, 0, 0, 0, 0))
+        roster.entry(1).total = 1 << 30
+        for state in (DiskState.SOUND, DiskState.READ_ONLY, DiskState.SOUND, DiskState.FAILED):
+            disk = SimpleNamespace(state=state)
+            roster.health(evolve(ReportHealth(1, bytes(16), "", 0, 0, 0, 0, 0), disk=disk))
+            self.assertEqual(roster.disks_with_space(), [] if state is DiskState.SOUND else [1], state)
 
     def test_short_appends(self) -> None:
         """Short appends are no streams, and a node counts as changed just when they take its room away."""

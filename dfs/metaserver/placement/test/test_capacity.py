@@ -20,6 +20,10 @@ class RoomTests(SynchronousTestCase):
         """The others go on with two copies, so a file that fits only in that way is not refused."""
         self.assertEqual([self.fits(Scheme.copies(3), 1, 5, 5), self.fits(Scheme(2, 2), 0, 4, 4, 4)], [5, 6])
 
+    def test_one_large_disk(self):
+        """A file needs two disks, so the space of one large disk does not let it pass."""
+        self.assertEqual([self.fits(Scheme.copies(2), 1, 9), self.fits(Scheme.copies(3), 1, 1, 9)], [1, 1])
+
     def test_shortfall(self):
         """Only the roomiest disks count, but what is freed lies on all of them."""
         self.assertEqual([shortfall([5, 5, 5, -9], needed) for needed in (3, 4)], [0, 9])

@@ -25,10 +25,9 @@ class SentenceTests(SynchronousTestCase):
 
     def test_writer_waits(self):
         """It is told that space is being freed only while something is erased."""
-        self.patch(full_disks, "Margins", lambda *_: Fake(for_writer=lambda need: False))
+        self.patch(full_disks.trash, "will_yield", lambda *_: succeed(False))
         self.patch(full_disks, "_is_returning", lambda leader: succeed(True))
-        leader = Fake(disk_space=Fake(is_read_only=False), services=Fake(roster=None), views=list, is_forked=False)
-        leader.head = Fake(read_stale=lambda: succeed(None))
+        leader = Fake(disk_space=Fake(is_read_only=False), is_forked=False)
         for is_erasing in (True, False):
             leader.garbage = Fake(busy=is_erasing.__bool__)
             error = self.successResultOf(Deferred.fromCoroutine(full_disks._full(leader, full_disks.FULL, Need(1))))
