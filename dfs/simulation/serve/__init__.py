@@ -13,13 +13,14 @@
     served     checks that no machine steps back from what it has served
     indexes    checks that the replicas which a chunk server lists are on its drive
     sites      checks that the loss of a site is survived as status says
+    redundancy checks that present files have their redundancy at rest
     owner      what the owner types and sees
     events     the faults and actions that a seed draws
     slowness   the event of a slow drive, which must slow nobody
     reboots    the orderly reboot, which the other machines must hardly notice
     ageing     events that cross the small thresholds
     images     events that bring an older state back
-    unequal    checks a cluster with a small machine or a witness
+    unequal    checks a cluster with small drives, a small machine or a witness
     mix        what a seed draws before it begins
     rest       the owner follows the advice until the cluster is at rest
     clones     the owner tries a clone, and unplugs it

@@ -21,6 +21,7 @@ from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, ShortLogConfig
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
+from dfs.simulation.serve.redundancy import drives_survived, pieces_by_drive
 from dfs.simulation.world.dice import Dice
 
 MAX_MACHINES = 3
@@ -102,6 +103,24 @@ async def disk_hangs(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
         owner.world.note(f"{drive.name} hangs")
         drive.files.freeze()
         owner.world.clock.callLater(dice.pick([3.0, 2 * DEAD_AFTER, 5 * DEAD_AFTER]), drive.files.thaw)
+
+
+async def disk_turns_read_only(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Let a drive refuse all changes, as a file system does after an error, until the owner unmounts it.  That is no
+    reason to acknowledge a file with one copy.
+    """
+    if not (paths := _mounted(machine)):
+        return
+    must_be_redundant = len(owner.data_drives()) > 1 and await _may_lose_a_disk(owner)
+    path = dice.pick(paths)
+    owner.world.note(f"{machine.drives[path].name} turns read-only")
+    machine.drives[path].files.read_only = True
+    for pause in (0.0, dice.pick([1.0, 0.5 * DEAD_AFTER, 2 * DEAD_AFTER])):
+        await owner.sleep(pause)
+        if await owner.store(machine, dice.content(100)) and must_be_redundant:
+            *_, file = owner.ledger.files.values()
+            assert drives_survived(pieces_by_drive(owner), file.file_id, 0) > 0, f"{file.name} has got only one copy"
+    machine.pull(path)
 
 
 async def disk_is_replaced(owner: Owner, machine: ServedMachine, dice: Dice) -> None:

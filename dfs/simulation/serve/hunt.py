@@ -16,6 +16,7 @@ from twisted.logger import LogEvent
 
 from dfs.client.admin.audit import Gap
 from dfs.client.errors import DFSError
+from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import MIN_CHUNK_SIZE
@@ -23,14 +24,15 @@ from dfs.raft.core import OtherHistory
 from dfs.runtime.disk_names import CHUNKS
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve import decisions, events, images, mirrors, unequal
-from dfs.simulation.serve.drives import CAPACITY, ROOT
+from dfs.simulation.serve.drives import ROOT, Drive
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.holdings import gives_file, is_shut_out
 from dfs.simulation.serve.indexes import check_indexes
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
-from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix, with_sites
+from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix, with_odd_drives, with_sites
 from dfs.simulation.serve.owner import Owner
+from dfs.simulation.serve.redundancy import check_redundancy
 from dfs.simulation.serve.rest import Rest, Work
 from dfs.simulation.serve.sites import check_sites
 from dfs.simulation.thresholds.draw import REAL, draw_thresholds
@@ -49,6 +51,11 @@ SLOW_LENGTH = 2 * MIN_CHUNK_SIZE + 100
 MAX_MEMBER_NAMES = 12
 MIRROR_CHANCE = 0.15
 MIRROR_CHANCE_OF_MACHINES = 0.6  # few seeds have several, and only those can have a takeover
+
+
+def _is_short(drive: Drive) -> bool:
+    """Whether another program fills the drive, or it is so small that it has no space for the trash."""
+    return bool(drive.files.volume.foreign) or drive.files.free < watermarks_of(drive.capacity).trash
 
 
 class Hunt:
@@ -83,9 +90,9 @@ class Hunt:
 
     def _check_early_end(self, count: int) -> None:
         """Check that the trash was allowed to end early just now: full drives must leave too few others for a new
-        file.  Small drives are no reason.
+        file.
         """
-        full = [bool(drive.files.volume.foreign) for drive in self.owner.data_drives() if drive.capacity == CAPACITY]
+        full = [_is_short(drive) for drive in self.owner.data_drives()]
         if any(full) and full.count(False) < DEFAULT_COPIES:
             self._ended_early += count
             self.owner.ledger.end_trash()
@@ -98,6 +105,7 @@ class Hunt:
         dice = Dice(self.world.random("mix"))
         mix = draw_ordinary_mix(dice, self.owner.thresholds) if is_ordinary else draw_mix(dice)
         if is_ordinary:
+            mix = with_odd_drives(mix, Dice(self.world.random("drives")))
             mix = with_sites(mix, Dice(self.world.random("sites")))
         self.world.note(f"mix: {mix}")
         try:
@@ -113,12 +121,16 @@ class Hunt:
                 assert self.owner.ledger.is_whole, "ordinary events have needed a recovery"
                 await check_sites(self.owner)
                 await check_indexes(self.owner)
+                await check_redundancy(self.owner)
             if self.owner.has_witness:
                 await unequal.switch_each_off(self.owner)
             if health := await self.owner.health():
                 self.operations["discard"] += await self.owner.discard(health)
             if has_mirror:
                 self.events["a mirror is taken over"] += await mirrors.check_takeover(self.owner)
+            if mix.smaller_disks and len(self.owner.machines) == 1:
+                self.events["the trash fills the smaller disks"] += 1
+                await unequal.fill_with_trash(self.owner, dice)
         except (AssertionError, DFSError) as error:
             self._violations.append(f"{type(error).__name__}: {error}")
 
@@ -130,10 +142,16 @@ class Hunt:
         owner.sites = iter(mix.sites)
         owner.has_vpn = mix.has_vpn
         for number, disks in enumerate(mix.disks):
-            if mix.small_drives and number == len(mix.disks) - 1:
+            if not number:
+                await owner.add_machine(disks, mix.has_ssd, sizes=[unequal.SMALLER_CAPACITY] * mix.smaller_disks)
+            elif not mix.small_drives or any(mix.disks[number + 1 :]):
+                await owner.add_machine(disks)
+            elif disks:
+                if 0 in mix.disks:  # only stored files can keep a code from changing
+                    await self._work(owner.machines[0], dice, delete_chance=0.0)
                 await unequal.add_small_machine(owner, disks, mix.small_drives)
             else:
-                await owner.add_machine(disks, has_ssd=mix.has_ssd and not number)
+                await unequal.add_witness(owner, is_small_machine_full=dice.chance(0.5))
         await self._work(owner.machines[0], dice)
         for _ in range(dice.below(3)):
             with suppress(DFSError):

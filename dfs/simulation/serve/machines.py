@@ -33,7 +33,7 @@ class ServedMachine:
     :ivar drives: that belong at each mount point, mounted or not.  All these paths are named at a start.
     :ivar metadata: that one of the paths which is named with --metadata, or "".
     :ivar is_witness: that path is the only one, and is named with --witness.
-    :ivar capacity: of each new drive.
+    :ivar capacity: of each new drive that is given none of its own.
     :ivar leaves_out: a start does not name that path at all.
     :ivar peers: the hosts of --peers, who share the ``secret``.
     :ivar hints: the addresses of --meta.
@@ -82,11 +82,11 @@ class ServedMachine:
 
     # ---- drives
 
-    def plug(self, path: str = "") -> str:
+    def plug(self, path: str = "", capacity: int = 0) -> str:
         """Mount an empty drive at this path, or at a new one.  Returns the path."""
         self._made += 1
         path = path or f"/mnt/{self._made}"
-        self.drives[path] = Drive(f"{self.name} drive {self._made}", self.host, self.capacity)
+        self.drives[path] = Drive(f"{self.name} drive {self._made}", self.host, capacity or self.capacity)
         self.mount(path)
         return path
 

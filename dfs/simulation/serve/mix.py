@@ -71,7 +71,8 @@ class Mix:
 
     :ivar disks: how many each machine begins with.  The first also gets a metadata disk if ``has_ssd``.  A machine
         with none is a witness.
-    :ivar small_drives: the capacity of the last machine's drives, if it is a small one; or 0.
+    :ivar small_drives: the capacity of the drives of the last machine with data, if it is a small one; or 0.
+    :ivar smaller_disks: how many of the first machine's drives are smaller than its others.
     :ivar kinds: each step draws one of these, and then one of its events.
     :ivar cuts_links: each step draws anew which links are cut.
     :ivar slow_uploads: the chance that an upload is in flight during a step's event.
@@ -96,6 +97,7 @@ class Mix:
     sites: tuple[str, ...] = ()
     has_vpn: bool = False
     small_drives: int = 0
+    smaller_disks: int = 0
 
     @property
     def takes_images(self) -> bool:
@@ -105,6 +107,7 @@ class Mix:
         kinds = ", ".join(kind[0].__name__ for kind in (*self.kinds, *zip(self.ageing)))
         owner = f"haste {self.haste}; panic {self.panic}"
         small = f", the last of {self.small_drives} bytes" if self.small_drives else ""
+        small += f", {self.smaller_disks} smaller" if self.smaller_disks else ""
         machines = f"disks {self.disks}{small}; sites {self.sites}; VPN {self.has_vpn}"
         return f"{machines}; {kinds}; cuts {self.cuts_links}; {owner}; {self.lifetimes}"
 
@@ -145,6 +148,20 @@ def _made_unequal(mix: Mix, dice: Dice) -> Mix:
     with_witness = evolve(mix, disks=(dice.pick([1, 2, 4]), dice.pick([1, 2]), 0))
     with_small = evolve(mix, disks=dice.pick([mix.disks, (4, 2)]), small_drives=dice.pick(unequal.SMALL_CAPACITIES))
     return dice.weighted([(mix, 2.0), (with_witness, 1.0), (with_small, 1.0)])
+
+
+def with_odd_drives(mix: Mix, dice: Dice) -> Mix:
+    """Give some ordinary plans drives of two sizes in one machine, a small machine beside their witness, or drives that
+    turn read-only.
+    """
+    if dice.chance(0.15):
+        mix = evolve(mix, kinds=(*mix.kinds, (events.disk_turns_read_only, events.disk_returns)))
+    if len(mix.disks) == 1 and mix.disks[0] > 1 and dice.chance(0.25):
+        larger = dice.pick([1, 2, 2, 3])
+        return evolve(mix, smaller_disks=max(1, mix.disks[0] - larger))
+    if 0 in mix.disks and dice.chance(0.4):
+        return evolve(mix, disks=(4, *mix.disks[1:]), small_drives=max(unequal.SMALL_CAPACITIES))
+    return mix
 
 
 def with_sites(mix: Mix, dice: Dice) -> Mix:

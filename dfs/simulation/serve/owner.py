@@ -383,9 +383,13 @@ class Owner:
         if advice is not None and advice[1] in machine.drives:
             self.ledger.check_advice_to_erase(machine.drives[advice[1]])
 
-    async def add_machine(self, disks: int, has_ssd: bool = False, capacity: int = CAPACITY) -> None:
+    async def add_machine(
+        self, disks: int, has_ssd: bool = False, capacity: int = CAPACITY, sizes: Sequence[int] = ()
+    ) -> None:
         """Start a new machine with empty disks.  The first founds the cluster, and later ones join by invitation.
         One without disks is a witness.  Raises DFSError.
+
+        :param sizes: the capacities of the first disks, where they differ from ``capacity``.
         """
         invitation = None
         if self.machines:
@@ -397,8 +401,8 @@ class Owner:
             machine.move_behind_vpn()
         machine.capacity = capacity
         machine.is_witness = not disks
-        for _ in range(disks):
-            machine.plug()
+        for size in (*sizes, *[capacity] * (disks - len(sizes))):
+            machine.plug(capacity=size)
         machine.metadata = machine.plug() if has_ssd or machine.is_witness else ""
 
         self._joining.append(machine)

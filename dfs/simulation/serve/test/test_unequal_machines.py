@@ -1,6 +1,7 @@
 """A machine with far less space, and `dfs serve --witness`."""
 
 from collections import Counter
+from random import Random
 
 from dfs.cli.admin.status import health_document, witness_lines
 from dfs.cli.serve import welcome
@@ -12,6 +13,7 @@ from dfs.serve import members
 from dfs.simulation.serve import unequal
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.test.test_recovery import ServeCase
+from dfs.simulation.world.dice import Dice
 from dfs.test.marks import slow
 
 SMALL = 200 << 20
@@ -95,8 +97,8 @@ class SmallMachineTests(UnequalCase):
 
     @slow
     def test_small_third_machine(self):
-        """It does not raise the copies, is told a better use, and neither ends the trash nor stops uploads while
-        it is full and a large one is off."""
+        """It does not raise the copies, is told a better use, and does not end the trash while
+        it is short of space and a large one is off.  Once it is full, the last disk takes no upload alone."""
         self.machine(1)
         second = self.machine(1)
         small = self.small_machine(1)
@@ -112,39 +114,33 @@ class SmallMachineTests(UnequalCase):
         self.assertEqual((self.do(self.owner.erased()), self.health().trash.threat), ([], None))
 
         self.fill(small, 60 << 20)
-        self.store()
-        full = next(each for each in self.health().problems if each.kind is ProblemKind.FULL)
-        self.assertRegex(full.effect, "fewer copies, about .* fit in all. New files would not survive")
+        self.assertFalse(self.do(self.owner.store(self.owner.machines[0], b"alone")))
+        self.assertFalse(self.health().can_upload)
 
     @slow
-    def test_filled_by_another_program(self):
-        """One of two disks that is filled stops no upload.  When both are, the quorum is two again."""
-        nas = self.machine(2)
-        first, second = nas.drives.values()
-        first.files.fill(60 << 20)
-        self.wait(DEAD_AFTER)
-        self.assertEqual(self.health().room.quorum, 1)
-        second.files.fill(60 << 20)
-        self.wait(DEAD_AFTER)
-        self.assertEqual((self.health().room.quorum, self.health().can_upload), (2, False))
-
-    @slow
-    def test_one_copy_beside_a_full_disk(self):
-        """Single copies are a new problem at once, and get their second copy when there is space."""
+    def test_one_of_two_disks_is_full(self):
+        """Uploads are refused, status names the setting for one copy last, and they go on when there is space."""
         nas = self.machine(2)
         small, _ = nas.drives.values()
         small.files.fill(60 << 20)
         self.wait(DEAD_AFTER)
-        self.assertEqual(self.health().verdict.headline, "New files get only one copy.")
-        self.assertIn("is full", self.health().verdict.detail)
-        file = self.store()
-        self.wait()
-        self.assertNotIn((file, 0), self.owner.ledger.holdings([small]).replicas)
+        health = self.health()
+        self.assertEqual((health.room.quorum, health.can_upload, health.room.fits_in_all), (2, False, 0))
+        self.assertIn("DFS_WRITE_QUORUM=1", health.problems[0].advice[-1].text)
+        self.assertFalse(self.do(self.owner.store(nas, b"alone")))
 
         small.files.volume.foreign = 0
-        self.wait(2 * DEAD_AFTER)
-        self.assertIn((file, 0), self.owner.ledger.holdings([small]).replicas)
+        self.wait(DEAD_AFTER)
+        self.assertIn((self.store(), 0), self.owner.ledger.holdings([small]).replicas)
         self.assertEqual(self.health().problems, ())
+
+    @slow
+    def test_trash_on_a_small_disk(self):
+        """The trash on a small disk gives way to the third copy of present files."""
+        self.do(self.owner.add_machine(3, sizes=[unequal.SMALLER_CAPACITY]))
+        self.wait(DEAD_AFTER)
+        self.do(unequal.fill_with_trash(self.owner, Dice(Random(0))))
+        self.assertEqual(self.do(self.owner.erased()), ["files/00"])
 
     @slow
     def test_scheme_for_the_other_machines(self):
@@ -191,6 +187,14 @@ class WitnessTests(UnequalCase):
         self.assertEqual(str(self.health().room.scheme), "2+2")
         self.machine(0)
         self.assertEqual(set(self.schemes()), {("3 copies", 1)})
+
+    @slow
+    def test_code_stays_beside_a_full_machine(self):
+        """The code stays if the smaller machine has no space for its share of the files."""
+        self.machine(4)
+        self.write("files/coded", CODED)
+        self.small_machine(1)
+        self.do(unequal.add_witness(self.owner, is_small_machine_full=True))
 
     @slow
     def test_hands_the_lead_on(self):
