@@ -158,7 +158,8 @@ def with_odd_drives(mix: Mix, dice: Dice) -> Mix:
         mix = evolve(mix, kinds=(*mix.kinds, (events.disk_turns_read_only, events.disk_returns)))
     if len(mix.disks) == 1 and mix.disks[0] > 1 and dice.chance(0.25):
         larger = dice.pick([1, 2, 2, 3])
-        return evolve(mix, smaller_disks=max(1, mix.disks[0] - larger))
+        lifetimes = mix.lifetimes if ageing.compaction_is_cut_short in mix.ageing else Lifetimes()  # a trash that lasts
+        return evolve(mix, smaller_disks=max(1, mix.disks[0] - larger), lifetimes=lifetimes)
     if 0 in mix.disks and dice.chance(0.4):
         return evolve(mix, disks=(4, *mix.disks[1:]), small_drives=max(unequal.SMALL_CAPACITIES))
     return mix

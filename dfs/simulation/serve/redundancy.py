@@ -10,13 +10,14 @@ from collections.abc import Mapping
 
 from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.redundancy import chunk_of, data_of
+from dfs.protocol.values import CHUNK_SIZE
 from dfs.simulation.serve.changes import StoredFile
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.holdings import Piece
 from dfs.simulation.serve.owner import Owner
 
-SLACK = 1 << 20
-"""Bytes that a drive may need beyond those of the pieces."""
+SLACK = CHUNK_SIZE + (512 << 10)
+"""Bytes that a drive may need beyond those of the pieces.  Healing uses none that lacks the space for a whole chunk."""
 
 Pieces = Mapping[Drive, set[Piece]]
 

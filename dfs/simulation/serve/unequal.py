@@ -7,6 +7,7 @@ from __future__ import annotations
 from dfs.disk.watermarks import watermarks_of
 from dfs.health.capacity import small_machines
 from dfs.protocol.redundancy import NO_LESS
+from dfs.protocol.values import CHUNK_SIZE
 from dfs.simulation.serve.drives import CAPACITY, Drive
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.owner import Owner
@@ -19,6 +20,7 @@ SMALL_CAPACITIES = (100 << 20, 160 << 20)
 SMALLER_CAPACITY = 400 << 20
 """Of the smaller drives in a machine that also has large ones."""
 
+LAST_SPACE = CHUNK_SIZE - (512 << 10)  # too little for healing, until the old file has gone
 OLD_LENGTH = 3 << 20
 NEW_LENGTHS = (100, 70_000, 300_000)
 
@@ -37,7 +39,7 @@ async def fill_with_trash(owner: Owner, dice: Dice) -> None:
     *_, old = owner.ledger.files
     await owner.sleep(1.0)  # in which it gets its last copies
     for drive in _small_drives(owner):
-        drive.files.fill(watermarks_of(drive.capacity).healing)
+        drive.files.fill(watermarks_of(drive.capacity).healing + LAST_SPACE)
     await owner.delete(machine, old)
     await owner.sleep(dice.pick([0.0, DEAD_AFTER]))
     for length in NEW_LENGTHS:

@@ -97,8 +97,8 @@ class SmallMachineTests(UnequalCase):
 
     @slow
     def test_small_third_machine(self):
-        """It does not raise the copies, is told a better use, and does not end the trash while
-        it is short of space and a large one is off.  Once it is full, the last disk takes no upload alone."""
+        """It does not raise the copies, is told a better use, and ends the trash only when uploads need it, because
+        a large one is off.  Once it is full, the last disk takes no upload alone."""
         self.machine(1)
         second = self.machine(1)
         small = self.small_machine(1)
@@ -108,10 +108,10 @@ class SmallMachineTests(UnequalCase):
 
         self.do(self.owner.delete(second, "files/00"))
         self.fill(small, watermarks_of(SMALL).trash - (1 << 20))
-        self.assertEqual(self.health().problems, ())
+        self.assertEqual((self.do(self.owner.erased()), self.health().problems), ([], ()))
         second.cut_power()
         self.wait(4 * DEAD_AFTER)
-        self.assertEqual((self.do(self.owner.erased()), self.health().trash.threat), ([], None))
+        self.assertEqual(self.do(self.owner.erased()), ["files/00"])
 
         self.fill(small, 60 << 20)
         self.assertFalse(self.do(self.owner.store(self.owner.machines[0], b"alone")))
@@ -133,6 +133,21 @@ class SmallMachineTests(UnequalCase):
         self.wait(DEAD_AFTER)
         self.assertIn((self.store(), 0), self.owner.ledger.holdings([small]).replicas)
         self.assertEqual(self.health().problems, ())
+
+    @slow
+    def test_second_disk_is_too_small(self):
+        """Files keep one copy, and uploads go on, until the second disk has space for all of them."""
+        nas = self.machine(1)
+        self.write("files/large", bytes(range(256)) * (8 << 12))
+        small = nas.drives[nas.plug(capacity=SMALL)]
+        small.files.fill(watermarks_of(SMALL).uploads + (5 << 20))
+        nas.start()
+        self.wait(3 * DEAD_AFTER)
+        self.assertEqual((str(self.health().room.scheme), self.health().survives.total.disks), ("1 copy", 0))
+        self.store()
+
+        small.files.volume.foreign = 0
+        self.assertEqual(set(self.schemes()), {("2 copies", 0)})
 
     @slow
     def test_trash_on_a_small_disk(self):
