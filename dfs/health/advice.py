@@ -186,6 +186,16 @@ def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Adv
     return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH_PAGE)
 
 
+def get_second_copies(facts: Facts) -> Advice:
+    """Advise what to do about files that have one copy by their scheme, although there are several drives."""
+    policies = facts.coding.policies if facts.coding else ()
+    is_automatic = any(each.policy and each.policy.automatic for each in policies)
+    if is_automatic and not facts.scheme.parity:
+        reason = "dfs gives the files a second copy as soon as they fit twice, with some space to spare."
+        return add_disk(facts.layout, reason=reason)
+    return FIND_SINGLE_COPIES
+
+
 ACCEPT_ONE_COPY = Advice(
     "Or accept one copy of new files: set DFS_WRITE_QUORUM=1 on all machines, and restart.",
     "Those files are lost if their disk fails.",

@@ -295,5 +295,5 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
     if census and len(layout.drives) > 1 and any(not group.scheme.parity for group in census.groups):
         if facts.coding and facts.coding.waiting_bytes and not facts.coding.obstacle:
             return [advice.WAIT_FOR_CONVERSION, *todo]
-        todo.insert(0, advice.FIND_SINGLE_COPIES)
+        todo.insert(0, advice.get_second_copies(facts))
     return todo

@@ -144,6 +144,7 @@ class SmallMachineTests(UnequalCase):
         nas.start()
         self.wait(3 * DEAD_AFTER)
         self.assertEqual((str(self.health().room.scheme), self.health().survives.total.disks), ("1 copy", 0))
+        self.assertIn("as soon as they fit twice", self.health().advice[0].reason)
         self.store()
 
         small.files.volume.foreign = 0
