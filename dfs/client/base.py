@@ -369,7 +369,7 @@ class BaseClient:
         return info
 
     async def copy(self, /, name: str | Source, target: str, **options: Any) -> FileInfo:
-        """Copy a file, or a range of it, without moving any bytes.  ``options`` are those of :meth:`compose`.
+        """Copy a file, or a range of it, as :meth:`compose` does and with its ``options``.
 
         :raises BadRequest: ``name`` is a folder with files in it.  ``fs.trees.rename`` with ``keep`` copies those.
         """
@@ -390,8 +390,8 @@ class BaseClient:
         properties: Properties | None = None,
         lock: Lock | None = None,
     ) -> FileInfo:
-        """Make one file from up to 10,000 files or ranges, in this order.  No bytes are read or stored again.  Deleting
-        a source later does not affect the new file.
+        """Make one file from up to 10,000 files or ranges, in this order.  Only a range from another bucket is read
+        and stored again.  Deleting a source later does not affect the new file.
 
         :param replace: a file that has the name ``target`` is replaced in the same step.
         :param if_version: replace it only while it is the file of this id.

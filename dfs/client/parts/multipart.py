@@ -22,6 +22,7 @@ from dfs.client.download.chunk_map import find_file
 from dfs.client.names import check_name
 from dfs.client.parts.recipes import RecipeQueue
 from dfs.client.progress import Observer
+from dfs.client.remote_file import RemoteFile
 from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import GivenProperties, UploadOptions, with_reserved_part
 from dfs.client.upload_route import Uploadable, upload_any
@@ -29,10 +30,23 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, TooManyParts, UploadGone
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.multipart import MAX_PARTS, PARTS_AT_ONCE
 from dfs.protocol.redundancy import follows_policy
-from dfs.protocol.values import ANYTHING, NOTHING, FileSpec, Lock, PartKey, Properties, When, with_checksums
+from dfs.protocol.values import (
+    ANYTHING,
+    CHUNK_SIZE,
+    NOTHING,
+    FileSpec,
+    Lock,
+    PartKey,
+    Properties,
+    When,
+    for_other_bytes,
+    with_checksums,
+)
 
+COPIED_AT_ONCE = 1 << 20
 NAMED_BYTES = 32 << 10
 """Of the sources' names in one request; servers take requests of 64 KiB from clients."""
 
@@ -115,12 +129,31 @@ class Multipart:
         self, upload: MultipartUpload, number: int, source: Source, properties: Properties | None = None
     ) -> Part:
         """Make a part from a stored file, or from a range of it.  The part keeps these bytes, whatever happens to the
-        file.
+        file.  A range of a file in another bucket is read and stored anew.
         """
         part = _part(upload, number)
+        if _may_be_excerpt(source, upload.name):
+            async with await self._open(source) as file:
+                end = file.size if source.length is None else source.offset + source.length
+                if end > file.size or source.offset > file.size:
+                    raise BadRequest(f"{source.name!r} has {file.size} bytes, not {max(end, source.offset)}")
+                if 0 < end - source.offset < file.size:
+                    pieces = _pieces(file, source.offset, end)
+                    return await self.upload_part(upload, number, pieces, properties, chunk_size=CHUNK_SIZE)
+                source = evolve(source, version=file.info.file_id)  # a longer file may get the name meanwhile
+
         return await self._context.mutate(
             lambda operation: m.CopyPart(operation, upload.name, part, source, properties), Part
         )
+
+    async def _open(self, source: Source) -> RemoteFile:
+        """Open the file of a source.  Raises FileNotFound, PreconditionFailed."""
+        when = _when(source)
+        requests = self._requests if when is None else SharedRequests(evolve(self._context, when=when))
+        file = await RemoteFile.open(requests, source.name, 1, source.offset, source.length)
+        if source.version not in (0, file.info.file_id):
+            raise PreconditionFailed(f"{source.name!r} is another file by now")
+        return file
 
     async def parts(self, upload: MultipartUpload, after: int = 0) -> AsyncIterator[Part]:
         """List the parts of an upload whose numbers are above ``after``, in order."""
@@ -212,7 +245,8 @@ class Multipart:
             raise BadRequest(f"a file is composed of 1 to {MAX_PARTS} others, not {len(sources)}")
         if any(source.offset < 0 or (source.length or 0) < 0 for source in sources):
             raise BadRequest("offset and length are not negative")
-        if len(sources) > PARTS_AT_ONCE or sum(len(source.name.encode()) for source in sources) > NAMED_BYTES:
+        is_long = len(sources) > PARTS_AT_ONCE or sum(len(source.name.encode()) for source in sources) > NAMED_BYTES
+        if is_long or any(_may_be_excerpt(source, target) for source in sources):
             return await self._compose_in_steps(sources, target, replaces, properties, lock)
         try:
             file = await self._context.mutate(
@@ -240,10 +274,15 @@ class Multipart:
         properties: Properties | None,
         lock: Lock | None = None,
     ) -> FileInfo:
-        when = None if sources[0].version_id is None else When(version_id=sources[0].version_id)
-        first = await self._context.read(m.GetFile(sources[0].name, None, True, when), FileInfo)
+        first = await self._context.read(m.GetFile(sources[0].name, None, True, _when(sources[0])), FileInfo)
         copies = None if follows_policy(first.replication, first.spec) else first.replication
-        upload = await self.begin(target, properties or first.properties, copies, lock=lock)
+        inherited = first.properties
+        is_copy = len(sources) == 1 and sources[0].offset == 0 and sources[0].length in (None, first.size)
+        if inherited is not None and not is_copy:  # as the cluster does in a single step
+            now_ns = int(10**9 * self._context.runtime.wall_time())
+            inherited = evolve(for_other_bytes(inherited), modified_ns=now_ns if inherited.modified_ns else 0)
+
+        upload = await self.begin(target, properties or inherited, copies, lock=lock)
         try:
             parts = [await self.copy_part(upload, number, source) for number, source in enumerate(sources, 1)]
             return await self.complete(upload, parts, if_version=replaces)
@@ -251,6 +290,25 @@ class Multipart:
             with suppress(DFSError):  # then it expires; the caller is told the first error
                 await self.abort(upload)
             raise
+
+
+def _may_be_excerpt(source: Source, target: str) -> bool:
+    """Whether this is a range that goes to another bucket.
+
+    Such bytes are not shared.  Whoever may read a range may read its chunks in full, and the target's readers may have
+    no right to the rest.
+    """
+    is_range = source.offset > 0 or source.length is not None
+    return is_range and top_folder(source.name) != top_folder(target)
+
+
+async def _pieces(file: RemoteFile, start: int, end: int) -> AsyncIterator[bytes]:
+    for offset in range(start, end, COPIED_AT_ONCE):
+        yield await file.read_range(offset, min(COPIED_AT_ONCE, end - offset))
+
+
+def _when(source: Source) -> When | None:
+    return None if source.version_id is None else When(version_id=source.version_id)
 
 
 def _spec(lock: Lock | None) -> FileSpec | None:

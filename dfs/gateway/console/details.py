@@ -7,15 +7,21 @@ from posixpath import splitext
 
 from attrs import Factory, define
 
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.past.history import KeptVersion
 from dfs.client.s3_formats import s3_metadata as metadata
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.console.files import media_type
+from dfs.gateway.facts import facts_of
+from dfs.gateway.s3.auth.actions import tagged
 from dfs.health.words import servers_listed
-from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages import Action, FileInfo, Layer
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import Scheme
+from dfs.protocol.rights.evaluation import Rules
+from dfs.protocol.rights.statements import binding_denials
 from dfs.protocol.values import LINK, NodeState
 
 AWAY = NodeState.DEAD, NodeState.SUSPECT
@@ -70,6 +76,20 @@ def _metadata(info: FileInfo) -> list[tuple[str, str]]:
     return [*((name, value) for name, value in headers if value), *sorted(own)]
 
 
+async def _visible_tags(call: Call, info: FileInfo) -> list[tuple[str, str]]:
+    """The file's tags, or none if a policy denies them to the user."""
+    file = tagged(info)
+    if not file.tags:
+        return []
+    user = await principal_of(call.fs.users)
+    bucket = top_folder(info.name)
+    if bucket:
+        policy = (await (await call.services.client()).folders.info(bucket)).settings.public.policy
+        denials = Rules(Layer(bucket, binding_denials(policy, bucket)), bucket)
+        user = user.denied_by([denials], facts_of(call.request), int(1000 * call.services.runtime.wall_time()))
+    return [] if user.forbids(Action.GET_TAGS.value, file) else list(file.tags)
+
+
 async def details(call: Call) -> Document:
     name = call.text("name")
     fs = past.reader(call, name)
@@ -82,7 +102,7 @@ async def details(call: Call) -> Document:
         "modified": properties.modified_ns // 1_000_000,
         "link": properties.get(LINK),
         "metadata": _metadata(info),
-        "tags": metadata.tags_of(properties),
+        "tags": await _visible_tags(call, info),
         "lock": past.lock_document(info.lock),
         "storage": [_stored_document(*each) for each in storage.items()],
         "sampled": sum(each.chunks for each in storage.values()) == MAX_CHUNKS,

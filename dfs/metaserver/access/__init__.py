@@ -5,6 +5,7 @@
     guard           the one place where rights are checked, by the table in dfs.protocol.messages.table
     decisions       policy evaluation, with the names behind file ids, the tags of files, and bucket policies
     public          the statements of buckets, for those who come through a gateway
+    hidden_tags     keeps tags from those to whom a policy denies them
     own_keys        what users may do with their own keys
     session_grants  what an answer allows at chunk servers
     user_keys       whose key a number is, and its secret, which the tables hold sealed

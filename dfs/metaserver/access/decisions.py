@@ -132,7 +132,7 @@ def _first_denied(
     for actions, subject in needs:
         assert isinstance(subject, str | Tagged)
         if source is not None:
-            actions &= actions_of_marker(_properties(store, source) or Properties())
+            actions &= actions_of_marker(properties_of(store, source) or Properties())
         if principal.forbids(actions, subject):
             return actions, subject
     return None
@@ -144,7 +144,7 @@ def _deletes_nothing(store: IKeyValueStore, effect: Need) -> bool:
     """
     actions, subject = effect
     if actions == Action.DELETE_TAGS and isinstance(subject, str | Former):
-        return not _tagged("", _properties(store, subject)).tags
+        return not tagged("", properties_of(store, subject)).tags
     if actions == Action.DELETE_PUBLIC and isinstance(subject, str):
         return folders.get_folder(store, subject).settings.public.policy == PublicPolicy()
     return False
@@ -223,7 +223,7 @@ def _by_id(store: IKeyValueStore, principal: Principal, file_id: int, actions: i
     if not isinstance(record, FileRecord) or record.state is FileState.CONTENT:
         return _with_tags(store, record.name, None) if principal.uses_tags else Tagged(record.name, ())
 
-    file = _tagged(record.name, record.properties)
+    file = tagged(record.name, record.properties)
     if actions != GET or record.state is FileState.LIVE:
         return file
     is_hidden = is_direct and record.past.holder is not Holder.VERSION and principal.allows(GET, file)
@@ -240,7 +240,7 @@ def _by_content(store: IKeyValueStore, name: str, content: int, actions: int) ->
     """
     file = schema.FILES.get(store, queries.named(store, name) or 0)
     if file is not None and file.extents and file.size and queries.extent(store, file.extents, 0).content == content:
-        return _tagged(name, file.properties)
+        return tagged(name, file.properties)
     return None if actions == GET else name
 
 
@@ -258,16 +258,17 @@ def _runs_mirror(store: IKeyValueStore, principal: Principal, subject: Named) ->
     )
 
 
-def _tagged(name: str, properties: Properties | None) -> Tagged:
+def tagged(name: str, properties: Properties | None) -> Tagged:
+    """A name with the S3 tags among these properties."""
     own = properties.own if properties else ()
     return Tagged(name, tuple((each.key.removeprefix(TAG), each.value) for each in own if each.key.startswith(TAG)))
 
 
 def _with_tags(store: IKeyValueStore, name: str, when: When | None) -> Tagged:
-    return _tagged(name, _properties(store, name if when is None else Former(name, when)))
+    return tagged(name, properties_of(store, name if when is None else Former(name, when)))
 
 
-def _properties(store: IKeyValueStore, file: str | Former | int) -> Properties | None:
+def properties_of(store: IKeyValueStore, file: str | Former | int) -> Properties | None:
     """The properties of a file given by name, past moment or id.  None if there is no such file."""
     if isinstance(file, int):
         record = schema.FILES.get(store, file)

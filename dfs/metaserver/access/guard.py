@@ -18,7 +18,7 @@ from attrs import evolve
 from twisted.internet.defer import CancelledError
 
 from dfs.codec.record import record
-from dfs.metaserver.access import own_keys, public
+from dfs.metaserver.access import hidden_tags, own_keys, public
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.access.audit_changes import BY_NAME, ChangeAuditor, ClientRequest
 from dfs.metaserver.access.audit_fields import (
@@ -188,6 +188,8 @@ class Guard:
         except PermissionDenied:
             await self._catch_up(caller)
             user, admitted = await self._check(caller, row, request)
+        if user.denials & hidden_tags.GET_TAGS and caller.gateway is None:
+            handler = partial(self._with_hidden_tags, handler)
         if row.changes:
             return await handler(admitted, user)
         try:
@@ -200,6 +202,12 @@ class Guard:
                 raise NotReady("the user's rights changed during the request")
             if machine.bucket_denials is not denials and list(row.needs(request)):
                 raise NotReady("the policy of a bucket changed during the request")
+
+    async def _with_hidden_tags(self, handler: Handler, request: object, user: Principal) -> object:
+        """Run a handler for a user who may not see the tags of some files."""
+        if isinstance(request, m.SetProperties):
+            request = await self._services.database.read(hidden_tags.kept, user, request)
+        return hidden_tags.left_out(await handler(request, user), user)
 
     async def _catch_up(self, caller: Caller) -> None:
         try:
