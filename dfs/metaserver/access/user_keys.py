@@ -15,9 +15,12 @@ import struct
 from attrs import evolve
 
 from dfs.codec.compile import Codec
+from dfs.metaserver.apply.commands import ResealNotifyTarget
+from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.records import KeyRecord, SealedSecrets
 from dfs.protocol.errors import NotReady, PermissionDenied
+from dfs.protocol.messages import Done
 from dfs.protocol.messages.mirror_targets import MAX_TARGET_SECRET, TargetSecrets
 from dfs.protocol.messages.notify import NotifyTarget
 from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey, KeyInfo, KeySettings, User
@@ -151,3 +154,14 @@ class UserKeys:
         if is_chosen:
             pad = hashlib.shake_256(pad).digest(len(data))
         return bytes(a ^ b for a, b in zip(data, pad, strict=True))
+
+
+async def reseal_notify_targets(leader: Leader) -> None:
+    """Seal each target of notifications that is stored in the clear, or under a former cluster key."""
+    services = leader.services
+    keys = UserKeys(services)
+    for former in services.machine.accounts.notify_targets:
+        seal = seal_of(former)
+        if (seal is None or seal < services.keys.current) and leader.active:
+            target = keys.seal_notify_target(keys.unseal_notify_target(former))
+            await services.database.propose(ResealNotifyTarget(former, target), Done)

@@ -4,8 +4,8 @@ secrets of mirrors' targets and the targets of notifications again.
 
 from __future__ import annotations
 
-from dfs.metaserver.access.user_keys import UserKeys, seal_of
-from dfs.metaserver.apply.commands import ReplaceKey, ResealNotifyTarget, ResealTarget
+from dfs.metaserver.access.user_keys import UserKeys, reseal_notify_targets
+from dfs.metaserver.apply.commands import ReplaceKey, ResealTarget
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.mirrors import stored_targets
 from dfs.protocol.levels import LEVEL_10
@@ -32,17 +32,6 @@ async def round(leader: Leader) -> bool:
         if successor is not key and leader.active:
             await services.database.propose(ReplaceKey(user.name, key, successor), Done)
     return False
-
-
-async def reseal_notify_targets(leader: Leader) -> None:
-    """Seal each target of notifications that is stored in the clear, or under a former cluster key."""
-    services = leader.services
-    keys = UserKeys(services)
-    for former in services.machine.accounts.notify_targets:
-        seal = seal_of(former)
-        if (seal is None or seal < services.keys.current) and leader.active:
-            target = keys.seal_notify_target(keys.unseal_notify_target(former))
-            await services.database.propose(ResealNotifyTarget(former, target), Done)
 
 
 async def _reseal_targets(leader: Leader) -> None:

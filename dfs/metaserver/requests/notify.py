@@ -12,8 +12,7 @@ from collections.abc import Callable
 from attrs import evolve
 
 from dfs.codec.record import record
-from dfs.metaserver.access.user_keys import UserKeys
-from dfs.metaserver.background.user_keys import reseal_notify_targets
+from dfs.metaserver.access.user_keys import UserKeys, reseal_notify_targets
 from dfs.metaserver.database import Cached
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
