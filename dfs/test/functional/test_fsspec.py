@@ -90,7 +90,7 @@ with blocking.connect() as client:
         except IsADirectoryError as error:
             assert "is a folder" in str(error) and not fs.exists("pictures"), error
     fs.mv("photos", "pictures", recursive=True)
-    for info in list(client.list("pictures/")):  # to the Python API, a marker is a file
+    for info in reversed(list(client.list("pictures/"))):  # a marker is moved after its files
         client.rename(info.name, info.name.replace("pictures", "images"))
     assert [info.name for info in client.list("images/")] == ["images/", "images/a"]
     assert not fs.exists("photos") and not fs.exists("pictures")
