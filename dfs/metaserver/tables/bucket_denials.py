@@ -69,11 +69,11 @@ class BucketDenials:
     @classmethod
     def read(cls, store: IKeyValueStore) -> BucketDenials:
         policies = {}
-        after = b""
-        while pairs := FOLDERS.scan(store, PAGE, after=after):
-            for key, value in pairs:
-                policy = FOLDERS.codec.decode(value).settings.public.policy
+        start = ""
+        while rows := FOLDERS.page(store, PAGE, start=(start,)):
+            for folder, record in rows:
+                policy = record.settings.public.policy
                 if policy.denials:
-                    policies[FOLDERS.parse(key)[-1]] = policy
-            after = pairs[-1][0][1:]
+                    policies[folder] = policy
+            start = rows[-1][0] + "\0"
         return cls()._with(policies)
