@@ -49,7 +49,8 @@ class Target:
     :ivar endpoint_url: of the S3 service.  "" is Amazon's.
     :ivar region: for a service that needs one in its signatures.
     :ivar machine: the one that has the folder.  By default it is the only one, or the caller's.
-    :ivar keep: seconds for which the folder keeps replaced and deleted files.  The default is 30 days.
+    :ivar keep: seconds for which the folder keeps replaced and deleted files.  Only days with a round count.  By
+        default the folder keeps the time that it has, and a new one gets 30 days.
     :ivar limit: bytes a second.
     :ivar interval: seconds between two rounds.  By default a busy folder gets one every 30 minutes.
     """
@@ -91,7 +92,7 @@ def _folder_form(target: Target) -> m.MirrorTarget:
         raise BadRequest("a folder takes no URL, region or keys", f"those are for a target that begins with {S3}")
     if target.keep is not None and target.keep < MIN_KEEP:
         raise BadRequest("a folder keeps replaced files for at least a day", "write the time as in 7d")
-    keep_ms = milliseconds(DEFAULT_KEEP if target.keep is None else target.keep)
+    keep_ms = milliseconds(target.keep or 0)  # with 0 the folder's mark decides
     return m.MirrorTarget(os.path.normpath(target.address), machine=target.machine, keep_ms=keep_ms)
 
 
@@ -118,8 +119,9 @@ def _check_endpoint(text: str) -> None:
 
 
 def _keeps(folder: m.MirrorTarget) -> str:
-    days = folder.keep_ms / 86_400_000
-    return f"The folder keeps replaced and deleted files for {days:g} day{'s' * (days != 1)}."
+    days = (folder.keep_ms / 1000 or DEFAULT_KEEP) / 86_400
+    unless = "" if folder.keep_ms else ", unless it was given another time before"
+    return f"The folder keeps replaced and deleted files for {days:g} day{'s' * (days != 1)} of use{unless}."
 
 
 def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -> TargetTest:
@@ -226,7 +228,7 @@ class MirrorTargets(MirrorRecords):
             stored.access_key,
             region=stored.region,
             machine=stored.machine,
-            keep=stored.keep_ms / 1000 if stored.is_folder else None,
+            keep=stored.keep_ms / 1000 or None,
             limit=stored.limit or None,
             interval=None if stored.interval_ms is None else stored.interval_ms / 1000,
         )

@@ -71,7 +71,7 @@ def encode(fields: Mapping[str, Any]) -> bytes:
 
 def decode(line: bytes) -> dict[str, Any] | None:
     if line[:9] == b"%08x " % zlib.crc32(line[9:]):
-        with suppress(ValueError):
+        with suppress(ValueError, RecursionError):
             if isinstance(fields := json.loads(line[9:]), dict):
                 return fields
     return None

@@ -2,6 +2,9 @@
 
 The directory is held, and a writer has its lock, only while calls keep coming.  So `umount` works between rounds, and
 says that the disk is busy during one.  Each time that it is taken hold of again, its mark must be the same.
+
+The past expires only when the directory is written to.  A mirror reads first whose copy it is, so that of another
+mirror stays as it is.
 """
 
 from __future__ import annotations
@@ -76,6 +79,7 @@ class DirectoryService(Service):
         self._writes = writes
         self._mark: Mark | None = None
         self._session: Session | None = None
+        self._has_expired = False  # in this session
         self._holding = ExitStack()
 
     # ---- the calls of a service
@@ -99,8 +103,8 @@ class DirectoryService(Service):
         staged: list[tuple[Store, Batch]] = []
 
         def stage() -> T:
+            store = self._store_to_change()
             result = function()
-            store = self._open_session(True).store
             staged.append((store, store.batch))
             return result
 
@@ -120,7 +124,7 @@ class DirectoryService(Service):
 
     async def check_room(self, size: int) -> None:
         def free() -> int:
-            held = self._open_session(True).store.held
+            held = self._store_to_change().held
             return held.disk.space(held.path).free
 
         if size and size + RESERVE > await self.request(free):
@@ -229,15 +233,21 @@ class DirectoryService(Service):
             store = Store(held, self._runtime.wall_time, self._writes)
             self._session = Session(store, Uploads(store))
             self._holding = holding.pop_all()
-        if self._writes:
-            self._expire()  # first, because a full disk never gets to the end of a round
+        self._has_expired = False
         return self._session
+
+    def _store_to_change(self) -> Store:
+        store = self._open_session(True).store
+        if not self._has_expired:
+            self._expire()  # first, because a full disk never gets to the end of a round
+        return store
 
     def _expire(self) -> None:
         assert self._session is not None and self._mark is not None
         if self._mark.id:  # a damaged mark does not tell for how long the past is kept
             self._session.store.expire(max(self._keep or 0, self._mark.keep_seconds))
         self._session.uploads.expire(int(self._runtime.wall_time() * 10**6))
+        self._has_expired = True
 
     def _end_session(self, error: DiskError | None = None) -> None:
         if self._session is not None:

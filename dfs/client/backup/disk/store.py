@@ -20,6 +20,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
+from math import ceil
 from typing import Any, NamedTuple
 
 from attrs import Factory, define
@@ -307,11 +308,19 @@ class Store:
     # ---- the past
 
     def expire(self, keep: int) -> None:
-        """Remove the files that were replaced or deleted more than so many seconds ago, and their lines."""
+        """Count today as a day of use, and remove the former files that have stayed for ``keep`` seconds of such days.
+
+        The past has a directory for each day of use.  So neither a drawer nor a clock that jumps makes a file older.
+        """
         past = f"{self.held.path}/{names.PAST}"
-        first_kept = names.day_of(max(0, int(self._wall_time() * 10**6) - keep * 10**6))
-        days = self._disk.list_folder(past) if self._disk.exists(past) else []
-        for day in (each for each in days if each < first_kept and names.is_day(each)):
+        today = names.day_of(int(self._wall_time() * 10**6))
+        if not self._disk.exists(f"{past}/{today}"):
+            with suppress(DiskFull):  # the days that go below may make room
+                self._disk.make_folders(f"{past}/{today}")
+        listed = self._disk.list_folder(past) if self._disk.exists(past) else []
+        earlier_days = sorted(each for each in listed if names.is_day(each) and each < today)
+        kept_days = ceil(keep * 10**6 / DAY_US)
+        for day in earlier_days[:-kept_days]:
             self.commit(self.batch)
             self._expire_below(f"{past}/{day}", "", day)
             self.tree.forget()
@@ -360,7 +369,7 @@ class Store:
 
 def _check_name_count(directory: Directory) -> None:
     """Refuse a further name in a directory that has too many.  Deleted ones count until their past expires."""
-    if len(directory.versions) + len(directory.children) >= MAX_DIRECTORY_NAMES:
+    if directory.name_count >= MAX_DIRECTORY_NAMES:
         reason = f"a backup on a disk holds at most {MAX_DIRECTORY_NAMES:,} names in one folder"
         raise DiskError(directory.path, reason, errno.EMLINK)
 

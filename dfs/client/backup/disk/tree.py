@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from math import inf
 from typing import NamedTuple
 
 from attrs import Factory, define
@@ -20,7 +21,11 @@ from dfs.disk.errors import NotFound
 
 MAX_DIRECTORIES = 2000
 MAX_NAMES = 200_000
-"""The directories that are kept in memory have so many names at most, unless one path alone has more."""
+"""The directories that are kept in memory have so many names at most, not counting the large ones."""
+
+LARGE = 10_000
+MAX_LARGE = 8
+"""So many directories with LARGE names or more are kept in memory, one for each bucket that is copied at a time."""
 
 MAX_DEPTH = 100
 
@@ -45,6 +50,10 @@ class Directory:
     taken: set[str] = Factory(set)
     order: list[str] | None = None
     signature: object = None
+
+    @property
+    def name_count(self) -> int:
+        return len(self.versions) + len(self.children)
 
     def latest(self, name: str) -> Version | None:
         return self.versions[name][-1] if name in self.versions else None
@@ -124,7 +133,7 @@ class Tree:
         """The directory with this path on the disk.  Raises NotFound."""
         directory = self._known.pop(path, None)
         if directory is None or (self._settle is None and directory.signature != self._signature(path)):
-            self.trim()
+            self.trim(path)
             directory = self._read(path)
         self._known[path] = directory
         return directory
@@ -146,12 +155,29 @@ class Tree:
     def forget(self) -> None:
         self._known.clear()
 
-    def trim(self) -> None:
-        """Forget the directories that were not used for longest, if too many are known."""
-        count = sum(len(each.versions) + len(each.children) for each in self._known.values())
-        while self.may_forget and (len(self._known) > MAX_DIRECTORIES or (count > MAX_NAMES and len(self._known) > 16)):
-            oldest = self._known.pop(next(iter(self._known)))
-            count -= len(oldest.versions) + len(oldest.children)
+    def trim(self, path: str = "") -> None:
+        """Forget the directories that were not used for longest, if too many are known.
+
+        Small directories never push a large one out, because it takes long to read.  Those above ``path`` stay too: a
+        listing comes back to them with each page.
+        """
+        if not self.may_forget:
+            return
+        large = [each for each in self._known.values() if each.name_count >= LARGE]
+        small = [each for each in self._known.values() if each.name_count < LARGE]
+        self._forget_oldest(large, path, MAX_LARGE, inf)
+        self._forget_oldest(small, path, MAX_DIRECTORIES, MAX_NAMES)
+
+    def _forget_oldest(self, among: list[Directory], path: str, max_directories: int, max_names: float) -> None:
+        directory_count = len(among)
+        name_count = sum(each.name_count for each in among)
+        for oldest in among:
+            if directory_count <= max_directories and name_count <= max_names:
+                return
+            if not path.startswith(f"{oldest.path}/"):
+                del self._known[oldest.path]
+                directory_count -= 1
+                name_count -= oldest.name_count
 
     def _signature(self, path: str) -> object:
         """A value that changes when another process changes the directory."""

@@ -22,6 +22,7 @@ from dfs.runtime.errors import CommandFailed
 FORMAT = 1
 DEFAULT_KEEP = 30 * 86_400
 MAX_MARK = 4096
+FAT = ("vfat", "msdos")
 
 
 class DiskAway(Unavailable):
@@ -36,7 +37,7 @@ class Unplugged(DiskAway):
 class Mark:
     """
     :ivar id: tells this directory from that of another disk.
-    :ivar keep_seconds: replaced and deleted files stay for so long.
+    :ivar keep_seconds: replaced and deleted files stay for so long.  Only the days of use count.
     """
 
     id: str
@@ -58,7 +59,7 @@ def read_mark(held: Held, title: str) -> Mark:
         file.distrust_cache()
         content = file.pread(MAX_MARK, 0)
     found = None
-    with suppress(ValueError):
+    with suppress(ValueError, RecursionError):
         found = json.loads(content)
     match found:
         case {"format": int(number)} if number > FORMAT:
@@ -131,8 +132,12 @@ def _check_mounted(drives: Drives, path: str) -> None:
     """Call this while a directory is held.  Its disk may have been unmounted just before."""
     if drives.lacks_its_disk(path):
         raise CommandFailed(f"no disk is mounted at {path}", "mount it, then try again")
-    if drives.mount_of(path).kind == "fuse.dfs":
+    kind = drives.mount_of(path).kind
+    if kind == "fuse.dfs":
         raise CommandFailed(f"{path} lies in a mount of dfs", "name the other cluster's folder as dfs:FOLDER")
+    if kind in FAT:
+        message = f"{path} is on FAT32, which holds no file of 4 GiB and only about 20,000 names in a folder"
+        raise CommandFailed(message, "format the disk as ext4 or exFAT")
 
 
 def _try_to_write(held: Held) -> None:

@@ -116,10 +116,11 @@ class CommandTests(UsbCase):
         self.host.wall_offset = 2 * DAY
         self.round()
         self.mirror("restore /mnt/usb/backup dfs:b --at 47h")
-        self.host.wall_offset = 6 * DAY
-        self.round()
+        for day in (4, 5, 6):
+            self.host.wall_offset = day * DAY
+            self.round()
         self.refusal(HistoryGone, "restore /mnt/usb/backup dfs:c --at 5d")
-        self.assertEqual(len(self.disk.list_folder(f"/mnt/usb/backup/{names.PAST}")), 1)
+        self.assertEqual(len(self.disk.list_folder(f"/mnt/usb/backup/{names.PAST}")), 3)
         for words in ("s3://backup --keep 2d", "/mnt/usb --keep 1h", "/mnt/usb --profile p", "/"):
             self.assertRaises(UsageError, parse, ["mirror", "run", "m", *words.split()])
 

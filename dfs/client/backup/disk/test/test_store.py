@@ -13,7 +13,7 @@ from dfs.client.backup.disk.drives import Held, RealDrives, is_unmounted
 from dfs.client.backup.disk.operations import Operations, Session
 from dfs.client.backup.disk.store import Store
 from dfs.client.backup.disk.uploads import Uploads
-from dfs.client.backup.disk.volume import holding
+from dfs.client.backup.disk.volume import Mark, holding, read_mark
 from dfs.client.errors import ChunkUnreadable, FileNotFound
 from dfs.client.sync.bucket import md5_of
 from dfs.disk.errors import DiskFull
@@ -47,6 +47,11 @@ class StoreCase(SynchronousTestCase):
             else:
                 self.s3.put_object(Key=key, Headers={RECORD: content.hex(), "Expires": "0"}, **self.body(content))
         self.store.commit(self.store.batch)
+
+    def use_daily(self, days, keep_days=30):
+        for _ in range(days):
+            self.now += DAY
+            self.store.expire(keep_days * DAY)
 
     def keys(self, **request):
         keys = []
@@ -198,12 +203,13 @@ class PullTests(StoreCase):
         def prepare():
             self.change(self.BEFORE)
             self.change(self.CHANGES)
-            self.now += 40 * DAY
+            self.use_daily(1, keep_days=1)
+            self.now += DAY
             self.change({"d/replaced": b"newest"})
 
-        for _ in self.pulled_at_each_step(prepare, lambda: self.store.expire(30 * DAY)):
+        for _ in self.pulled_at_each_step(prepare, lambda: self.store.expire(DAY)):
             self.open()
-            self.store.expire(30 * DAY)
+            self.store.expire(DAY)
             self.assertEqual(self.files(), {"kept": b"k", "d/replaced": b"newest", "e/f/new": b"n"})
             self.assertEqual(self.history("d/replaced"), [b"newest", b"new"])
 
@@ -232,16 +238,23 @@ class PastTests(StoreCase):
         self.change({"d/e/gone": b"1", "d/e/": b"", "x": b"1"})
         self.now += 100 * DAY
         self.change({"d/e/gone": None, "d/e/": None, "x": b"2"})
-        self.now += 30 * DAY
-        self.store.expire(30 * DAY)
+        self.use_daily(30)
         self.assertEqual((self.history("x"), self.history("d/e/gone")), ([b"2", b"1"], [b"1"]))
 
-        self.now += DAY
-        self.store.expire(30 * DAY)
+        self.use_daily(1)
         self.assertEqual((self.history("x"), self.history("d/e/gone")), ([b"2"], []))
         self.assertEqual(self.disk.list_folder("/usb"), [names.INDEX, names.PAST, "x"])
-        self.assertEqual(self.disk.list_folder(f"/usb/{names.PAST}"), [])
+        self.assertEqual(self.on_disk(f"/usb/{names.PAST}"), {})
         self.assertEqual(len(list(index.read_lines(self.disk, f"/usb/{names.INDEX}"))), 1)
+
+    def test_drawer(self):
+        """A disk that is used once a month counts one day for each use."""
+        self.change({"x": b"good"})
+        self.change({"x": b"ruined"})
+        for expected in ([b"ruined", b"good"], [b"ruined", b"good"], [b"ruined"]):
+            self.now += 32 * DAY
+            self.store.expire(2 * DAY)
+            self.assertEqual(self.history("x"), expected)
 
     def test_clock_set_back(self):
         """Versions keep their order although the clock is set back."""
@@ -252,7 +265,39 @@ class PastTests(StoreCase):
         self.assertLess(*(self.s3.head_object(Key=key)["LastModified"] for key in "xy"))
 
 
+class CacheTests(StoreCase):
+    def reads(self):
+        """Open the store anew, and return a list that gets the path of each directory that it reads."""
+        self.patch(tree, "MAX_DIRECTORIES", 4)
+        self.open()
+        paths = []
+        read = self.store.tree._read
+        self.patch(self.store.tree, "_read", lambda path: paths.append(path) or read(path))
+        return paths
+
+    def test_large_folder(self):
+        """Many small directories do not push a large one out of memory."""
+        self.patch(tree, "LARGE", 10)
+        self.change({f"flat/{number}": b"1" for number in range(10)})
+        paths = self.reads()
+        for number in range(3):
+            self.change({f"flat/new-{number}": b"1"})
+            self.change({f"nested/{number}/a/b/c/d/e": b"1"})
+        self.assertEqual(paths.count("/flat"), 1)
+
+    def test_parent(self):
+        """A listing reads a parent once, although each page has more directories than stay in memory."""
+        self.change({f"parent/{number}/x": b"1" for number in range(30)})
+        paths = self.reads()
+        self.assertEqual((len(self.keys(MaxKeys=10)), paths.count("/parent")), (30, 1))
+
+
 class DamageTests(StoreCase):
+    def test_nested_mark(self):
+        """A mark that is nested too deeply for the parser counts as damaged."""
+        self.disk.open(f"/usb/{names.MARK}", create=True).pwrite([b"[" * 4096], 0)
+        self.assertEqual(read_mark(self.store.held, "/usb"), Mark(""))
+
     def test_format(self):
         """A line of the index is written as it was in the first format."""
         self.change({"a": b"1"})

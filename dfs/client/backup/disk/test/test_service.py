@@ -1,0 +1,68 @@
+"""When a folder on a simulated USB disk loses its past, and which disks are refused."""
+
+from functools import partial
+
+from dfs.cli.errors import CommandFailed
+from dfs.client.backup import calls
+from dfs.client.backup.disk import names
+from dfs.client.backup.options import Setup
+from dfs.client.backup.test.test_removable import DAY, RUN, UsbCase
+from dfs.client.errors import BadRequest
+from dfs.disk.file_systems import Mount
+
+
+class ServiceCase(UsbCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(calls, "Setup", partial(Setup, drives=self.socket))
+
+
+class PastTests(ServiceCase):
+    def days(self):
+        return self.disk.list_folder(f"/mnt/usb/backup/{names.PAST}")
+
+    def add_old_days(self, count):
+        for number in range(count):
+            self.disk.make_folders(f"/mnt/usb/backup/{names.PAST}/{1900 + number}-01-01")
+
+    def test_drawer(self):
+        """A disk that was away for longer than it keeps files still has the version before the last."""
+        self.round()
+        self.world.run(2.0)
+        self.host.wall_offset = DAY
+        self.put("old", content=b"ruined")
+        self.round()
+        self.host.wall_offset = 40 * DAY
+        self.round()
+        self.mirror("restore /mnt/usb/backup/old dfs:b --at 948h")
+        self.assertEqual(self.tree("b/"), {"old": b"old"})
+
+    def test_other_mirror(self):
+        """A mirror leaves the past of another mirror's disk alone."""
+        self.round(more="--keep 1d")
+        self.add_old_days(5)
+        before = self.days()
+        self.do(self.fs.mirrors.add("other", "a"))
+        self.host.wall_offset = 9 * DAY
+        self.assertIn("holds the mirror m", self.refusal(CommandFailed, "run other /mnt/usb/backup --once"))
+        self.assertEqual(self.days(), before)
+
+    def test_longer_keep(self):
+        """A target that is set without --keep leaves the disk its time.  With --keep it shortens that."""
+        self.round(more="--keep 365d")
+        self.add_old_days(40)
+        self.mirror("change m --to /mnt/usb/backup")
+        self.mirror("run m --once")
+        self.assertEqual(len(self.days()), 41)
+        self.mirror("change m --keep 2d")
+        self.mirror("run m --once")
+        self.assertEqual(len(self.days()), 3)
+
+
+class RefusalTests(ServiceCase):
+    def test_fat32(self):
+        """No backup is begun on FAT32."""
+        self.patch(self.socket, "mount_of", lambda path: Mount("/mnt/usb", kind="vfat"))
+        self.assertIn("FAT32", self.refusal(BadRequest, "change m --to /mnt/usb/backup"))
+        self.assertIn("FAT32", self.refusal(CommandFailed, f"{RUN} --once"))
+        self.assertEqual(self.disk.list_folder("/mnt/usb"), [])
