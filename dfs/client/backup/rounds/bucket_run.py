@@ -156,7 +156,8 @@ class BucketRunner(Runner):
         is_inherited = owner_of(state) in self._former_owners and not state.is_promoted
         if not is_inherited and not self._options.take_over:
             check_owner(state, self._cluster, mirror, location)
-        return State(self._cluster, mirror.folder, mirror.name, 0, 0, settings=state.settings, version=state.version)
+        taken = State(self._cluster, mirror.folder, mirror.name, 0, 0, settings=state.settings, version=state.version)
+        return evolve(taken, is_holding=state.is_holding)
 
     async def _begin_at_target(
         self, client: BaseClient, mirror: Mirror, location: Location, state: State | None, settings: dict[str, Any]

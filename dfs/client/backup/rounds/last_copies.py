@@ -3,6 +3,9 @@
 The owner of a file that cannot be read deletes it, or puts something else in its place.  The target may then have the
 only bytes of that file.  So such a change is held like a mass delete, and the same confirmation releases it.
 
+The name of a file whose delete is held may get another file, as when a program makes its database anew.  That change is
+held too, because only the file's own return ends its hold.
+
 Nothing is stored.  The mirror's snapshot keeps the metadata of the lost file, and its position stays while a change is
 held, so each round decides anew.  The hold therefore also ends when the disks or the file's bytes are back.
 """
@@ -31,7 +34,9 @@ class LastCopies:
 
     :param source: shows the folder at the round's snapshot.
     :param missed: the state of a target that has missed rounds, as when two disks take turns.  Otherwise None.
+    :ivar awaited: the paths whose delete is held.  The round sets them before it copies.
     :ivar held: how many changes were held back.
+    :ivar held_as_lost: how many of them are not among ``awaited``.
     :ivar holds_a_copy: one of them is no delete, so the target lacks a file of the round's snapshot.
     """
 
@@ -43,7 +48,8 @@ class LastCopies:
         self._source = source
         self._mirror = mirror
         self._missed = missed
-        self.held = 0
+        self.awaited = set[str]()
+        self.held = self.held_as_lost = 0
         self.holds_a_copy = False
 
     async def allowed(self, changes: AsyncIterator[Change]) -> AsyncIterator[Change]:
@@ -59,8 +65,12 @@ class LastCopies:
     def _hold(self, change: Change) -> None:
         self.held += 1
         self.holds_a_copy |= change.action == "copy"
-        what = "deleted" if change.action == "delete" else "replaced"
-        message = f"it was {what} while it could not be read, so its copy stays until you restore it or confirm"
+        if change.path in self.awaited:
+            reason = "it was deleted with most of its folder, and another file has its name"
+        else:
+            self.held_as_lost += 1
+            reason = f"it was {'deleted' if change.action == 'delete' else 'replaced'} while it could not be read"
+        message = f"{reason}, so its copy stays until you restore it or confirm"
         self._setup.observer.failed(self._mirror.folder + change.path, DFSError(message))
 
     async def _must_wait(self, change: Change) -> bool:
@@ -68,12 +78,24 @@ class LastCopies:
         if at_target is None or not at_target.size:
             return False
         successor = change.entry.info if change.action == "copy" else None
-        for former in await self._former_files(self._mirror.folder + change.path, self._since(change)):
+        formers = await self._former_files(self._mirror.folder + change.path, self._since(change))
+        if successor is not None and change.path in self.awaited and at_target.size > 0:
+            return not await self._has_returned(successor, formers, at_target.size)
+        for former in formers:
             if successor is not None and _digest(successor) == _digest(former):
                 continue
             if await is_lost(self._client, former) and not (successor and await self._has_bytes(successor, former)):
                 return True
         return False
+
+    async def _has_returned(self, successor: FileInfo, formers: list[FileInfo], size: int) -> bool:
+        """Whether a file is the deleted one whose copy has this size.  If the source has forgotten that file, only the
+        size can tell.
+        """
+        deleted = next((each for each in formers if each.size == size), None)
+        if deleted is None:
+            return successor.size == size
+        return _digest(successor) == _digest(deleted) or await self._has_bytes(successor, deleted)
 
     def _since(self, change: Change) -> int:
         """The stamp after which a change that the target lacks may have happened.  The position of a target also moves

@@ -13,6 +13,7 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - The copy of a file that the source has lost is neither deleted nor replaced without a confirmation (last_copies.py).
 - Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are counted by themselves.
   Meanwhile the mirror's position stays, but the state's moves on.  So a round copies only what changed since the last.
+- A held delete ends only by its own file's return or by a confirmation.  It is never judged again.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from typing import Any
 from attrs import evolve
 
 from dfs.client.backup.options import Setup
+from dfs.client.backup.rounds import replay
 from dfs.client.backup.rounds.last_copies import LastCopies
 from dfs.client.backup.rounds.leftovers import PRUNE_HINT, find_leftovers, was_deleted
 from dfs.client.backup.target import census
@@ -93,6 +95,7 @@ class Round:
         self._marker: dict[str, Any] = {}
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
+        self._is_guarding = False  # a mass delete is held, or was in the last round
         self.owed = {} if retries else dict(state.owed)
         self.counts: Counter[str] = Counter()
         self.held = 0
@@ -105,8 +108,8 @@ class Round:
 
     @property
     def is_mass_delete(self) -> bool:
-        """Whether more is held back than the changes of lost files."""
-        return self.held > self._last_copies.held
+        """Whether a mass delete is held back, and not only the changes of lost files."""
+        return self._is_guarding and self.held > self._last_copies.held_as_lost
 
     @property
     def has_given_way(self) -> bool:
@@ -135,13 +138,18 @@ class Round:
         """Run the round.  Raises DFSError if either side cannot be used."""
         mirror = self._mirror
         state = self._state
-        changes = await self._changes(0)
+        events = await self._events(0)
+        changes = None if events is None else replay.last_changes(events)
         retried = state.owed if self._retries else {}
         is_in_step = 0 < mirror.position <= state.position <= mirror.round and mirror.doubted <= state.position
         uncopied = await self._changes(state.position) if is_in_step and state.is_holding else changes
         self.is_full = uncopied is None or not is_in_step
         for path in uncopied or ():
             self.owed.pop(path, None)
+
+        await self._count(changes)
+        vanished = self._vanished_in_gap if changes is None else partial(_sorted, _paths(changes, ChangeKind.DELETED))
+        held, allowed = await self._guard(vanished, events)
 
         if uncopied is None or self.is_full:
             listing = partial(stored_listing, self._source, self._folder)
@@ -157,10 +165,9 @@ class Round:
         if self.obstacle is not None:
             return
 
-        await self._count(changes)
         self._marker = await saved_marker(self._source, self._folder)
-        vanished = self._vanished_in_gap if changes is None else partial(_sorted, _paths(changes, ChangeKind.DELETED))
-        if allowed := await self._guard(vanished):
+        self.held = held
+        if allowed:
             await self._delete(allowed)
         if self.held:
             self.owed = retried | self.owed
@@ -178,6 +185,7 @@ class Round:
         found = self._census
         peak = self._peak()
         state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed, ended_ms=0)
+        state = evolve(state, mass_delete_at=mirror.round if self.is_mass_delete else 0)
         if self._marker or not self.held:  # the copy of a removed folder keeps its mode
             state = evolve(state, marker=self._marker)
         if self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds):  # the next round meets it again
@@ -197,8 +205,13 @@ class Round:
 
     async def _changes(self, since: int) -> dict[str, ChangeKind] | None:
         """The last change of each path since the position, or a later stamp.  None if the feed does not reach back."""
+        events = await self._events(since)
+        return None if events is None else replay.last_changes(events)
+
+    async def _events(self, since: int) -> list[replay.Event] | None:
+        """All changes since the position, or a later stamp, in order.  None if the feed does not reach back."""
         after = max(since, self._mirror.position, self._state.first)
-        found = dict[str, ChangeKind]()
+        found = list[replay.Event]()
         while after < self._mirror.round:
             try:
                 page = await self._client.history.changes(self._folder, after)
@@ -206,7 +219,7 @@ class Round:
                 return None
             for each in page.changes:
                 if each.stamp <= self._mirror.round and each.kind is not ChangeKind.ERASED:  # of an older version
-                    found[each.name.removeprefix(self._folder)] = each.kind
+                    found.append(replay.Event(each.stamp, each.name.removeprefix(self._folder), each.kind))
             after = page.position
         return found
 
@@ -231,6 +244,21 @@ class Round:
             async for each in self._client.history.diff(self._folder, *moments):
                 if each.after is None:
                     yield each.name.removeprefix(self._folder)
+
+    async def _count_replaced(self) -> int:
+        """Count the files of the position whose names have got a file again since, even an equal one."""
+
+        async def is_same(path: str, one: Entry, other: Entry) -> bool:
+            assert one.info is not None and other.info is not None
+            return one.info.last_change_ms == other.info.last_change_ms
+
+        former = self._client.at(self._moment(self._mirror.position))
+        now, before = (partial(stored_listing, client, self._folder) for client in (self._source, former))
+        replaced = 0
+        async for step in evolve(comparison(self._route, now, before, False), is_same=is_same).changes():
+            assert isinstance(step, Change)
+            replaced += step.action == "copy" and step.former is not None and census.is_file(step.path)
+        return replaced
 
     def _compared(self, paths: Paths, delete: bool) -> AsyncIterator[Step]:
         """Compare source and target at these paths only."""
@@ -303,11 +331,11 @@ class Round:
 
     async def _delete_leftovers(self) -> None:
         """Delete the leftovers of an earlier mirror that the source is known to have deleted, and warn of the others.
-        None is deleted if they are most of the former copy, or if the source was put back.
+        None is deleted if they are most of the former copy, if that mirror held deletes, or if the source was put back.
         """
         found = await find_leftovers(self._route, self._source, self._folder, self._location)
         kept = found.shared - self.counts["files"]  # new files do not make up for lost ones
-        if found.files <= kept and not self._mirror.is_confirmed_anew:
+        if found.files <= kept and not (self._mirror.is_confirmed_anew or self._state.is_holding):
 
             async def if_deleted(path: str) -> Entry | None:
                 entry = found.entries[path]
@@ -323,28 +351,54 @@ class Round:
 
     # ---- the guard against a source that was emptied
 
-    async def _guard(self, vanished: Paths) -> Paths | None:
-        """Decide whether the deletes are a mass delete that is held back, and set ``held``.  Returns the paths that may
-        be deleted, if any.
+    async def _guard(self, vanished: Paths, events: list[replay.Event] | None) -> tuple[int, Paths | None]:
+        """Decide whether a mass delete is held back.  Returns the number of held deletes, and the paths that may be
+        deleted, if any.
         """
-        if self._mirror.confirmed:
-            self._later = await self._changes(self._mirror.confirmed)
-        if self._later is None:
-            files = 0
-            async for path in vanished():
-                files += census.is_file(path)
-            if files and (await self._has_shrunk(vanished) or await self._is_emptied(vanished)):
-                self.held = files
-            return None if self.held else vanished
+        state = self._state
+        confirmed = self._mirror.confirmed
+        if confirmed and (later := await self._events(confirmed)) is not None:
+            events = later
+            self._later = replay.last_changes(later)
+        was_held = state.mass_delete_at > (0 if self._later is None else confirmed)
 
-        deleted, put = (_paths(self._later, kind) for kind in (ChangeKind.DELETED, ChangeKind.PUT))
-        self._lost = await _count_files(self._looked_up(partial(_sorted, deleted), self._location.lookup))
-        left = self._census.total() - sum(map(census.is_file, put))  # new files do not make up for lost ones
-        mass_delete = max(MASS_DELETE, left + 1) if left else 1  # an emptied folder is one, however small it was
-        if self._lost < mass_delete:
-            return vanished
-        self.held = self._lost
-        return partial(_without, vanished, deleted)
+        allowed: Paths | None = None
+        if self._later is None:
+            held = await self._count_if_copied(vanished)
+            self._is_guarding = was_held or (held > 0 and await self._has_lost_most(events))
+        else:
+            deleted, put = (_paths(self._later, kind) for kind in (ChangeKind.DELETED, ChangeKind.PUT))
+            held = self._lost = await _count_files(self._looked_up(partial(_sorted, deleted), self._location.lookup))
+            left = self._census.total() - sum(map(census.is_file, put))  # new files do not make up for lost ones
+            mass_delete = max(MASS_DELETE, left + 1) if left else 1  # an emptied folder is one, however small it was
+            self._is_guarding = was_held or held >= mass_delete
+            allowed = partial(_without, vanished, deleted)
+        if not self._is_guarding:
+            return 0, vanished
+
+        held_until = state.mass_delete_at if was_held else self._mirror.round
+        self._last_copies.awaited = replay.awaited(events or (), held_until, state.position)
+        return held, allowed if held else vanished
+
+    async def _count_if_copied(self, vanished: Paths) -> int:
+        """Count the vanished files.  The count is 0 if the target has none of them, so that nothing is at stake."""
+        async for path, _ in self._looked_up(vanished, self._location.lookup):
+            if census.is_file(path):
+                return sum([census.is_file(each) async for each in vanished()])
+        return 0
+
+    async def _has_lost_most(self, events: list[replay.Event] | None) -> bool:
+        """Whether the folder had lost most or all of its files at any time since the last finished round."""
+        if events is None:  # a file that was deleted and has come back then looks like one that was replaced
+            return self._has_shrunk(await self._count_replaced()) or await self._is_emptied(self._vanished_in_gap)
+
+        events = [each for each in events if census.is_file(each.path)]
+        former = self._client.at(self._moment(self._mirror.position))
+        changed = partial(_sorted, {each.path for each in events} if self._mirror.position else set())
+        existed = {path async for path, _ in self._looked_up(changed, partial(stored_entry, former, self._folder))}
+        low = replay.low_of(events, existed)
+        regained = low.regained if self._mirror.position else 0
+        return self._has_shrunk(regained) or await self._is_emptied(partial(_sorted, low.gone))
 
     def _peak(self) -> tuple[int, int]:
         """The most files that the folder had within a day, and when.  A slow `rm -r` spans several rounds."""
@@ -353,17 +407,9 @@ class Round:
         is_valid = state.is_holding or 0 < state.peak_ms > now_ms - DAY_MS
         return (state.peak, min(state.peak_ms, now_ms)) if is_valid else (state.files, now_ms)
 
-    async def _has_shrunk(self, vanished: Paths) -> bool:
-        """
-        Whether the folder has lost so many files that deletes must be held.  Once deletes are held, only the return of
-        the lost files counts.  New files do not make up for them.
-        """
-        left = self._census.total()
-        if self._state.is_holding and self._mirror.position:
-            former = self._client.at(self._moment(self._mirror.position))
-            kept = self._state.files
-            kept -= await _count_files(self._looked_up(vanished, partial(stored_entry, former, self._folder)))
-            left = min(left, kept)
+    def _has_shrunk(self, regained: int) -> bool:
+        """Whether the folder had lost so many files that deletes must be held, before it regained some."""
+        left = self._census.total() - regained
         return self._peak()[0] - left >= max(MASS_DELETE, left + 1)
 
     async def _is_emptied(self, vanished: Paths) -> bool:

@@ -377,6 +377,7 @@ class Runner:
             new = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round, settings=settings)
             new = evolve(new, files=mirror.round_files, source=source, version=state.version if state else "")
             new = evolve(new, is_inherited=state is not None or self._takes_over)
+            new = evolve(new, is_holding=state is not None and state.is_holding)
             await past.begin(location)
             return await location.save(new)
         is_covered = source == state.source or self._announced == (mirror.round, state.source)

@@ -84,6 +84,7 @@ class State:
     :ivar files: how many files the folder had at the last finished round.  It had ``peak`` files at ``peak_ms``,
         in cluster time.  Older versions wrote a wall time, which is later and counts as now.
     :ivar is_holding: the last round held deletes back.
+    :ivar mass_delete_at: the snapshot of that round if they were a mass delete, or else 0.
     :ivar owed: the paths that are to be tried again, each with its size or DELETE.
     :ivar is_promoted: the folder is in use now, so no mirror may write to it.
     :ivar census: the files that the target must have (see census.py).  It is exactly those of the snapshot
@@ -123,6 +124,7 @@ class State:
     ended_ms: int = 0
     marker: dict[str, Any] = Factory(dict)
     is_inherited: bool = False
+    mass_delete_at: int = 0
     saved_ms: int = 0
     version: str = ""
 
@@ -162,6 +164,7 @@ def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> Sta
         _check_known(found, where)
         if found["format"] == ENCRYPTED_FORMAT:
             raise StateEncrypted(where, str(found["key"]), bool(found["is_top"]))
+        found.setdefault("mass_delete_at", max(found["first"], found["position"]) if found["is_holding"] else 0)
         state = State(**{each.name: found[each.name] for each in fields(State)})
         blank = State("", "", "", 0, 0)
         if any(type(value) is not type(getattr(blank, name)) for name, value in asdict(state).items()):

@@ -42,6 +42,18 @@ class OneBucketTests(MirrorCase):
         self.add_again("gone", name="other")
         self.assertEqual(self.mirror(f"{RUN.replace(' m ', ' other ')} --once --take-over")["deleted"], 1)
 
+    def test_held_before(self):
+        """To add the mirror again does not release the deletes that it held."""
+        self.round()
+        self.delete("kept", "old", "gone")
+        self.round(1)
+        self.do(self.fs.mirrors.remove("m"))
+        self.put("kept", "old")
+        self.do(self.fs.mirrors.add("m", "a", user="reader"))
+        for _ in range(2):
+            self.round()
+        self.assertIn("gone", self.tree("b/"))
+
     def test_other_file_of_that_name(self):
         """It stays, whatever the source has deleted."""
         self.add_again("gone")

@@ -594,6 +594,58 @@ class GuardTests(MirrorCase):
         self.mirror("confirm m")
         self.assertEqual(self.round()["deleted"], 7)
 
+    def test_half_a_restore(self):
+        """A held delete does not end because other files come back."""
+        self.hold_junk()
+        for number in range(3):
+            self.put(f"junk/{number}")
+            self.assertEqual(self.renewed_round(1)["held_deletes"], 3 - number)
+        self.assertIn("junk/3", self.tree("b/"))
+        self.put("junk/3")
+        self.renewed_round()
+        self.assert_mirrored()
+
+    def test_half_a_restore_after_confirmation(self):
+        """That holds too for a mass delete that follows a confirmed one."""
+        self.hold_junk()
+        self.mirror("confirm m")
+        self.mistake()
+        self.renewed_round(1)
+        self.put("kept", "old")
+        self.assertEqual(self.renewed_round(1)["held_deletes"], 1)
+
+    def test_restore_before_any_round(self):
+        """A mass delete is held although a part of it is back before a round has seen it, however small the folder."""
+        self.patch(rounds, "MASS_DELETE", 100)
+        self.round()
+        self.mistake()
+        self.put("kept", "old")
+        self.assertEqual(self.round(1)["held_deletes"], 1)
+        self.assertIn("gone", self.tree("b/"))
+
+    def test_restore_in_gap(self):
+        """That holds too where the feed does not reach back to the mass delete."""
+        self.round()
+        self.patch(feed, "FEED_ROWS", 1)
+        self.mistake()
+        self.put("kept", "old")
+        self.world.run(6.0)
+        self.assertEqual(self.round(1)["held_deletes"], 1)
+
+    def test_another_file_takes_the_name(self):
+        """Only the deleted file itself ends its hold.  Once it is back, it may be changed."""
+        self.hold_junk()
+        self.put("junk/0", "junk/1", "junk/2")
+        self.put("junk/3", content=b"others")
+        for _ in range(2):
+            self.assertEqual(self.renewed_round(1)["held_deletes"], 1)
+            self.assertEqual(self.tree("b/")["junk/3"], b"junk/3")
+        self.put("junk/3", chunk_size=1 << 16)
+        self.renewed_round()
+        self.put("junk/3", content=b"others")
+        self.round()
+        self.assert_mirrored()
+
     def test_count(self):
         """A confirmation of a number is refused once more deletes are held."""
         self.hold_junk()
