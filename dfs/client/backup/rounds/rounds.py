@@ -335,7 +335,8 @@ class Round:
         """
         found = await find_leftovers(self._route, self._source, self._folder, self._location)
         kept = found.shared - self.counts["files"]  # new files do not make up for lost ones
-        if found.files <= kept and not (self._mirror.is_confirmed_anew or self._state.is_holding):
+        were_held = self._state.is_holding and not self._mirror.position
+        if found.files <= kept and not (self._mirror.is_confirmed_anew or were_held):
 
             async def if_deleted(path: str) -> Entry | None:
                 entry = found.entries[path]
