@@ -60,7 +60,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("snapshot", "history.snapshots:SNAPSHOT", "Create, list, delete or schedule snapshots of a bucket."),
         Row("versioning", "history.versions:VERSIONING", "Show, enable or suspend the S3 versioning of a bucket."),
         Row("lock", "history.locks:LOCK", "Protect versions and snapshots from being removed."),
-        Row("mirror", "mirror.actions:MIRROR", "Back up buckets and users to S3 or to another cluster."),
+        Row("mirror", "mirror.actions:MIRROR", "Back up buckets and users to a USB disk, S3 or another cluster."),
     ),
     "folders": (
         Row("mkdir", "files.folders:MKDIR", "Create folders that exist even while they are empty."),
@@ -112,9 +112,9 @@ GROUPS: dict[str, tuple[Row, ...]] = {
 ROWS = tuple(row for group in GROUPS.values() for row in group)
 
 EVERYDAY = {
-    "start and grow": "serve status console login import invite retire notify",
+    "start and grow": "serve status console login import invite disk retire notify",
     "store and fetch files": "put get ls cat cp mv rm sync mount",
-    "undo and back up": "undo trash snapshot mirror",
+    "undo and back up": "undo trash history snapshot mirror",
     "manage": "user du redundancy fsck",
 }
 """The commands of `dfs --help`, which fits one screen."""

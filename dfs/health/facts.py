@@ -17,7 +17,7 @@ OF_A_START = (m.ProblemKind.READ_ONLY_MOUNT, m.ProblemKind.FAILED_START)
 
 def are_awaited(unprotected: m.Unprotected, mirrors: Iterable[MirrorStatus]) -> bool:
     """Whether each of these buckets only waits for its first copy, by a mirror that has a target."""
-    mirrored = {each.folder for each in mirrors if each.target}
+    mirrored = {each.folder for each in mirrors if each.target and not each.shares_disk}
     return m.ALL_BUCKETS in mirrored or all(each.folder in mirrored for each in unprotected.buckets)
 
 
@@ -67,7 +67,7 @@ class Facts:
         """
         if self.unprotected is not None and self.bytes:
             return not are_awaited(self.unprotected, self.mirrors)
-        return all(each.copied_up_to_ms is None for each in self.mirrors)
+        return all(each.copied_up_to_ms is None or each.shares_disk for each in self.mirrors)
 
     @property
     def failed_starts(self) -> set[str]:

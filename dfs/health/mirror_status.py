@@ -28,6 +28,7 @@ class MirrorStatus:
     :ivar disk: the state of the disk of a folder target, or None.
     :ivar tested_ms: when the weekly test or a check last recorded what it found in the copy, or None.
     :ivar test_problem: what a test has found, or "".  It stays until :meth:`Mirrors.check` leaves no file wrong.
+    :ivar shares_disk: the target is a folder on a disk of the cluster, so it does not count as a backup.
     """
 
     name: str
@@ -50,3 +51,4 @@ class MirrorStatus:
     disk: Literal["absent", "writing", "safe to unplug"] | None = None
     tested_ms: int | None = None
     test_problem: str = ""
+    shares_disk: bool = False

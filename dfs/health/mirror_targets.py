@@ -36,6 +36,11 @@ def title_and_flags(target: str) -> tuple[str, tuple[str, ...]]:
     return title, tuple(word for flag in FLAGS if flag in given for word in (flag, given[flag]))
 
 
+def is_outside_dfs(target: str) -> bool:
+    """Whether an address or a title is that of a bucket or of a disk's folder, and not of a second cluster."""
+    return target.startswith(("s3://", "/"))
+
+
 def address_of(title: str) -> str:
     """The address in the title of a target, or ""."""
     found = _TITLE.fullmatch(title)

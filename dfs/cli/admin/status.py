@@ -27,6 +27,7 @@ from dfs.health.assessment import assess, unreachable
 from dfs.health.capacity import room_sentences
 from dfs.health.facts import are_awaited
 from dfs.health.layout import Disk, Layout, Starter
+from dfs.health.mirror_targets import is_outside_dfs
 from dfs.health.words import joined, repair_need, rounded
 from dfs.protocol.messages import ALL_BUCKETS, RepairObstacle, ServeOutage
 from dfs.runtime.interfaces import Runtime
@@ -164,6 +165,8 @@ def mirror_line(mirror: dict[str, Any]) -> str:
         parts.append(f"tested on {show_time(mirror['tested_ms'])[:10]}")
     if mirror["keeps_past"] is False:
         parts.append("the target keeps no history")
+    if mirror.get("shares_disk"):
+        parts.append("no backup, because it is on a disk of the cluster")
     if mirror.get("disk"):
         parts.append(DISK_TEXTS[mirror["disk"]])
     if left_out := mirror.get("left_out"):
@@ -171,7 +174,7 @@ def mirror_line(mirror: dict[str, Any]) -> str:
     where = folder_title(mirror["folder"]) + (f" to {mirror['target']}" if mirror["target"] else "")
     if mirror.get("is_encrypted"):
         where += ", encrypted"
-    elif mirror.get("is_stored") and mirror["target"].startswith("s3://"):
+    elif is_outside_dfs(mirror["target"]):
         where += ", not encrypted"
     if machine := mirror.get("machine"):
         where += f", run by {machine}"

@@ -15,7 +15,7 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.mirror.clusters import AGAIN, check_sides, name_flag, parse_place, setup_of, transfer_flags
-from dfs.cli.mirror.targets import parse_bucket, parse_rate
+from dfs.cli.mirror.targets import acceptance_flags, parse_bucket, parse_rate
 from dfs.cli.output import Bar, count, show_time
 from dfs.cli.sync import Printer
 from dfs.client.backup import check as checking
@@ -38,8 +38,7 @@ from dfs.runtime.units import format_size
 MAX_REPORTED = 10_000
 EXAMPLES = """examples:
   dfs mirror run NAME                                        to its stored target, without `dfs serve`
-  dfs mirror run NAME s3://backup --profile offsite          a mirror of all buckets
-  dfs mirror run NAME s3://backup/photos --profile offsite   to a bucket
+  dfs mirror run NAME s3://backup --profile P --no-encrypt   to a bucket; only a stored target is encrypted
   dfs mirror run NAME dfs:photos --from first.login          typed at the second site
   dfs mirror run NAME dfs:photos --to second.login           typed at the first site"""
 
@@ -88,7 +87,16 @@ class _Differences(Printer):
 
 
 def mirror_options(options: argparse.Namespace) -> MirrorOptions:
-    return MirrorOptions(options.name, options.target, options.limit, options.interval, options.once, options.take_over)
+    return MirrorOptions(
+        options.name,
+        options.target,
+        options.limit,
+        options.interval,
+        options.once,
+        options.take_over,
+        options.encrypt,
+        options.history,
+    )
 
 
 async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
@@ -139,6 +147,7 @@ def _run_flags(parser: Parser) -> None:
     add("--keep", type=flags.duration, metavar="TIME", help="how long a folder such as /mnt/usb keeps replaced files")
     add("--once", action="store_true", help="bring the target up to date, then exit")
     add("--take-over", action="store_true", help="with --once: use a target that is another mirror's, or was promoted")
+    acceptance_flags(parser)
 
 
 def _check_flags(parser: Parser) -> None:

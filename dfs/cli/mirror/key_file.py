@@ -1,17 +1,28 @@
-"""Reads and makes the file that holds a backup key."""
+"""Reads and makes the file that holds a backup key, and asks the owner to keep a copy."""
 
 from __future__ import annotations
 
+import argparse
 import os
+import sys
 from functools import partial
 
 from dfs.cli.errors import CommandFailed
+from dfs.cli.output import printable
+from dfs.client.backup.key_text import key_text
+from dfs.client.backup.stored_targets import Target
 from dfs.client.errors import BadRequest
 from dfs.codec.text import NotText, text_of
-from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey
+from dfs.protocol.security.backup_keys import BackupKey
 from dfs.runtime.interfaces import Runtime
 
 MAX_KEY_FILE = 64 << 10  # bytes
+SHOWN = """This is your backup key. It is also in {path}.
+
+    {key}
+
+If this machine is lost, you need the key to restore. Put it into a password manager, or write it down.
+Have you saved it in another place? [y/N] """
 
 
 def read_key(path: str) -> BackupKey:
@@ -27,15 +38,24 @@ def read_key(path: str) -> BackupKey:
         raise CommandFailed(f"{path}: {error.message}", error.hint, 2) from None
 
 
-def make_key_file(path: str, runtime: Runtime, is_for_encryption: bool = False) -> bool:
-    """Write a new key to this file, unless the file exists.  Returns whether it did.  Raises CommandFailed."""
+def make_key_file(path: str, key: str, target: Target | None, runtime: Runtime) -> None:
+    """Write a key to a new file, with notes on its use.  Raises CommandFailed."""
     try:
-        with open(path, "x", encoding="ascii", opener=partial(os.open, mode=0o600)) as file:
-            file.write(BackupKey(runtime.entropy(KEY_LENGTH), is_for_encryption).line() + "\n")
+        with open(path, "x", encoding="utf-8", opener=partial(os.open, mode=0o600)) as file:
+            file.write(key_text(key, runtime.wall_time(), target, os.path.basename(path)))
             file.flush()
             os.fsync(file.fileno())
-    except FileExistsError:
-        return False  # a mirror that goes on after a restore keeps its key
     except OSError as error:
         raise CommandFailed(f"cannot write {path}: {error.strerror}", "name another file for the key", 2) from None
-    return True
+
+
+def can_ask(options: argparse.Namespace) -> bool:
+    """Whether somebody sits at a terminal.  A script is not held up, and its log never gets the key."""
+    return not options.json and sys.stdin.isatty() and sys.stderr.isatty()
+
+
+async def ask_to_keep(key: str, path: str, runtime: Runtime) -> None:
+    """Show a new key, and return once the owner has saved it elsewhere.  Raises CommandFailed for a no."""
+    print(SHOWN.format(key=key, path=printable(os.path.abspath(path))), end="", file=sys.stderr, flush=True)
+    if (await runtime.threads.run(sys.stdin.readline)).strip().lower() not in ("y", "yes"):
+        raise CommandFailed("no backup was added", "type the command again when you can save its key")

@@ -12,15 +12,16 @@ from attrs import asdict
 from dfs.cli import flags
 from dfs.cli.admin.status import folder_title, mirror_line
 from dfs.cli.command import Command, Parser
-from dfs.cli.errors import UsageError
+from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import name_flag, read_secret
-from dfs.cli.mirror.key_file import make_key_file, read_key
-from dfs.cli.mirror.targets import check_buckets, given_flags, parse_bucket, target_flags, target_of
+from dfs.cli.mirror.key_file import ask_to_keep, can_ask, make_key_file, read_key
+from dfs.cli.mirror.targets import accept, check_buckets, given_flags, parse_bucket, target_flags, target_of
 from dfs.cli.output import count, print_json, printable
 from dfs.client.admin.mirror_records import ALARM_AFTER
 from dfs.client.api import Client
-from dfs.client.backup.stored_targets import Target
+from dfs.client.backup.key_text import KEY_FILE
+from dfs.client.backup.stored_targets import Target, cannot_encrypt
 from dfs.client.errors import BadRequest, FileExists, FileNotFound, Forbidden
 from dfs.health.words import shell_word
 from dfs.protocol.errors import UnknownRequest, VersionMismatch
@@ -30,15 +31,16 @@ from dfs.runtime.interfaces import Runtime
 REFUSALS = (BadRequest, FileExists, FileNotFound, Forbidden, UnknownRequest, VersionMismatch)
 """After any other error, the mirror may have been added."""
 
-KEY_FILE = "backup.key"
+SECOND_KEY_FILE = f"encrypted-{KEY_FILE}"
 KEEP_KEY = "Copy it to another place now. Without it a restore brings the files, but no users and no keys."
 KEEP_ONLY_KEY = "Copy it to another place now. After a fire, nothing can be restored without it."
 
 
 EXAMPLES = """examples:
   dfs mirror add usb --all --to /mnt/usb
-  dfs mirror add cloud --all --encrypt --to s3://backup --endpoint-url https://s3.example.com --access-key KEY
+  dfs mirror add cloud --all --to s3://backup --endpoint-url https://s3.example.com --access-key KEY
 
+Both are encrypted, and share the key in backup.key.
 The target is tested first, and `dfs serve` does the copying. Without --to, `dfs mirror run` names the target."""
 
 
@@ -52,6 +54,7 @@ async def _add_to_target(
         folder=options.folder,
         key=key,
         encrypt=options.encrypt,
+        history=options.history,
         leave_out=options.leave_out,
         take_over=options.take_over,
         user=options.user,
@@ -62,16 +65,39 @@ async def _add_to_target(
     return list(done.messages), fields | {"messages": done.messages}
 
 
-def _usual_key_file(options: argparse.Namespace) -> str:
-    """The key's file if none is named.  An encrypted backup and a plain one do not share their key."""
-    is_of_other_kind = os.path.exists(KEY_FILE) and read_key(KEY_FILE).is_for_encryption != options.encrypt
-    return f"{options.name}-{KEY_FILE}" if is_of_other_kind else KEY_FILE
+async def _key_file(client: Client, options: argparse.Namespace) -> str:
+    """The file of the new mirror's key.  Raises CommandFailed if the cluster would get a second key unasked."""
+    if options.backup_key:
+        return str(options.backup_key)
+    if os.path.exists(KEY_FILE):  # `age` cannot read the key that 0.7.0 made for a plain backup
+        return SECOND_KEY_FILE if options.encrypt and not read_key(KEY_FILE).is_for_encryption else KEY_FILE
+    if other := await client.mirrors.keyed_mirror(options.name):
+        hint = "name its file with --backup-key FILE. If it is lost, name a new file"
+        raise CommandFailed(f"this cluster has a backup key already, which the mirror {other} uses", hint, 2)
+    return KEY_FILE
+
+
+async def _make_key(client: Client, options: argparse.Namespace, path: str, runtime: Runtime) -> None:
+    """Write a new key to its file.  At a terminal, return only once the owner has saved it elsewhere."""
+    key = client.mirrors.new_key()
+    target = target_of(options, Target(options.to)) if options.to else None
+    if target and can_ask(options):  # so that nobody copies a key for a mistyped target
+        await client.mirrors.test_target(target)
+    make_key_file(path, key, target, runtime)
+    if can_ask(options):
+        try:
+            await ask_to_keep(key, path, runtime)
+        except BaseException:
+            os.unlink(path)  # the next try would take it for a key that was saved
+            raise
 
 
 async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     await check_buckets(client, options.leave_out)
-    path = options.backup_key or _usual_key_file(options)
-    is_new = make_key_file(path, runtime, options.encrypt)  # the key is on disk before the cluster uses it
+    path = await _key_file(client, options)
+    if is_new := not os.path.lexists(path):  # a mirror that goes on after a restore keeps its key
+        await _make_key(client, options, path, runtime)  # the key is on disk before the cluster uses it
+    is_saved = not is_new or can_ask(options)
     key = read_key(path).line()
     is_sent = not options.to
 
@@ -89,15 +115,18 @@ async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime
                 options.name, key=key, user=options.user, alarm_after=options.alarm_after, leave_out=options.leave_out
             )
     except Exception as error:
-        if is_new and (isinstance(error, REFUSALS) or not is_sent):
+        if not is_saved and (isinstance(error, REFUSALS) or not is_sent):
             os.unlink(path)  # it opens nothing, and could be taken for the key of a mirror that exists
         raise
+    if not options.to:
+        await accept(client, options)
 
     but = f", without {', '.join(map(folder_title, options.leave_out))}" if options.leave_out else ""
     lines.insert(0, _added(options, f"all buckets and users{but}"))
-    if is_new:
-        lines.append(f"A new backup key is in {path}. {KEEP_ONLY_KEY if options.encrypt else KEEP_KEY}")
-    else:
+    if not is_saved:
+        keep = KEEP_ONLY_KEY if options.encrypt and options.to else KEEP_KEY
+        lines.append(f"A new backup key is in {os.path.abspath(path)}. {keep}")
+    elif not is_new:
         lines.append(f"It uses the backup key that is in {path} already. Keep a copy in another place.")
     fields |= {"name": options.name, "folder": ALL_BUCKETS, "backup_key": path, "new_key": is_new}
     return shared.report(options, "\n".join(map(printable, lines)), **fields)
@@ -133,6 +162,7 @@ async def add(client: Client, options: argparse.Namespace, runtime: Runtime) -> 
         lines, fields = await _add_to_target(client, options)
     else:
         await client.mirrors.add(options.name, options.folder, user=options.user, alarm_after=options.alarm_after)
+        await accept(client, options)
     text = "\n".join(map(printable, (_added(options, options.folder), *lines)))
     return shared.report(options, text, name=options.name, folder=options.folder, **fields)
 
@@ -169,8 +199,8 @@ def _add_flags(parser: Parser) -> None:
     parser.add_argument("--all", action="store_true", help="copy all buckets, also future ones, and the users")
     text = f"with --all: the file with the key for a restore; it is made if it is missing (with --to: {KEY_FILE})"
     parser.add_argument("--backup-key", metavar="FILE", help=text)
-    text = "with --all and --to: encrypt the files and settings; their names and sizes stay visible"
-    parser.add_argument("--encrypt", action="store_true", help=text)
+    text = "encrypt the files and settings, which is the default with --all and --to; names and sizes stay visible"
+    parser.add_argument("--encrypt", dest="must_encrypt", action="store_true", help=text)
     parser.add_argument("--user", default="", help="who may run it besides admins; needs read and list on the folder")
     parser.add_argument(
         "--alarm-after",
@@ -185,10 +215,15 @@ def _check_add(options: argparse.Namespace) -> None:
     check_scope(options, "photos")
     if options.backup_key and not options.all:
         raise UsageError("--backup-key works only with --all", "the copy of one bucket has no users")
-    if options.encrypt and not (options.all and options.to):
+    if options.must_encrypt and not options.encrypt:
+        raise UsageError("--encrypt does not go with --no-encrypt", "choose one")
+    if options.must_encrypt and not (options.all and options.to):
         raise UsageError(
             "--encrypt works only with --all and --to", "--leave-out spares the buckets that you do not want"
         )
+    if options.encrypt and options.to and not options.all:  # before the secret is asked for
+        refusal = cannot_encrypt("a mirror of one bucket", options.to)
+        raise UsageError(refusal.message, refusal.hint)
     if options.all and not (options.backup_key or options.to):
         raise UsageError("--all needs a file for the key that encrypts the users", f"add --backup-key {KEY_FILE}")
     if options.leave_out and not options.all:

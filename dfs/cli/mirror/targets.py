@@ -58,10 +58,24 @@ def _parse_address(text: str) -> str:
     raise argparse.ArgumentTypeError(f"{text!r} is neither {S3}BUCKET/PREFIX nor a folder such as /mnt/usb")
 
 
+def acceptance_flags(parser: Parser) -> None:
+    """Declare the flags by which the owner accepts a weaker backup."""
+    add = parser.add_argument
+    add("--no-encrypt", dest="encrypt", action="store_false", help="accept that whoever holds the target can read it")
+    add("--no-history", dest="history", action="store_false", help="accept a target that loses overwritten files")
+
+
+async def accept(client: Client, options: argparse.Namespace) -> None:
+    """Record the flags of :func:`acceptance_flags`, if one was given."""
+    if not (options.encrypt and options.history):
+        await client.mirrors.accept(options.name, plain=not options.encrypt, no_history=not options.history)
+
+
 def target_flags(parser: Parser) -> None:
     """Declare the flags of a stored target, and --leave-out."""
     text = "do not copy this bucket, or with / the files outside buckets; can be repeated"
     parser.add_argument("--leave-out", type=parse_bucket, action="append", default=[], metavar="BUCKET", help=text)
+    acceptance_flags(parser)
 
     add = parser.add_argument_group("the target").add_argument
     add("--to", type=_parse_address, metavar="TARGET", help=f"{S3}BUCKET/PREFIX, or a folder such as /mnt/usb")
@@ -100,7 +114,14 @@ async def _change_target(client: Client, options: argparse.Namespace) -> tuple[s
     if former is None or former.address.startswith(S3) != (options.to or former.address).startswith(S3):
         former = Target(options.to)
     target = target_of(options, former)
-    return await client.mirrors.set_target(options.name, target, take_over=options.take_over, new_disk=bool(options.to))
+    return await client.mirrors.set_target(
+        options.name,
+        target,
+        take_over=options.take_over,
+        new_disk=bool(options.to),
+        encrypt=options.encrypt,
+        history=options.history,
+    )
 
 
 async def change(client: Client, options: argparse.Namespace) -> int:
@@ -109,6 +130,10 @@ async def change(client: Client, options: argparse.Namespace) -> int:
     lines = []
     if options.to or given_flags(options):
         lines += [f"changed the target of the mirror {name}", *await _change_target(client, options)]
+    else:
+        await accept(client, options)
+    lines += [f"{name} stays unencrypted, and the status shows no problem for that"] * (not options.encrypt)
+    lines += [f"{name} may go on without history, and the status shows no problem for that"] * (not options.history)
     if options.leave_out or options.include:
         await client.mirrors.leave_out(name, options.leave_out, include=options.include)
     lines += [
@@ -135,7 +160,8 @@ def _change_flags(parser: Parser) -> None:
 
 
 def _check_change(options: argparse.Namespace) -> None:
-    if not (options.to or given_flags(options) or options.leave_out or options.include or options.now):
+    accepts = not (options.encrypt and options.history)
+    if not (options.to or accepts or given_flags(options) or options.leave_out or options.include or options.now):
         raise UsageError("nothing is to be changed", "give a flag, such as --access-key or --leave-out")
     if {*options.leave_out} & {*options.include}:
         raise UsageError("--leave-out and --include name the same bucket", "choose one")

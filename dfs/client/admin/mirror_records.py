@@ -61,6 +61,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         disk=DISK_WORDS.get(details.disk) if target.startswith("/") else None,
         tested_ms=details.test.at_ms if details.test else None,
         test_problem=_finding(details.test),
+        shares_disk=details.shares_disk,
     )
 
 
@@ -84,6 +85,10 @@ def top_folders(names: Iterable[str]) -> tuple[str, ...]:
     if len(names) > m.MAX_LEFT_OUT:
         raise BadRequest(f"a mirror leaves at most {m.MAX_LEFT_OUT} buckets out", "mirror single buckets instead")
     return tuple(under(name.removesuffix("/")) for name in names)
+
+
+def stays_encrypted(name: str) -> BadRequest:
+    return BadRequest(f"the mirror {name} is encrypted, and stays so", "add another mirror with --no-encrypt")
 
 
 class MirrorRecords:
@@ -115,20 +120,44 @@ class MirrorRecords:
         """Add a mirror of all buckets, present and future, with their settings and the users.  Returns the backup key.
         The cluster does not keep it, and the users cannot be restored without it, so store it in another place.
 
-        :param key: the backup key of an earlier mirror.  By default a new one is made.
+        :param key: the backup key of the cluster's other backups.  For the first one, a key is made by default.
         :param user: who may run it besides admins.  This user needs the rights to read and list all names.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         """
         from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
 
         check_name(user or "-")
-        chosen = chosen_key(key, False, self._context.runtime.entropy)
-        fields = m.ALL_BUCKETS, user, milliseconds(alarm_after), chosen.public_key
+        await self._check_one_key(name, key)
+        chosen = chosen_key(key, self._context.runtime.entropy)
+        fields = m.ALL_BUCKETS, user, milliseconds(alarm_after), chosen.for_plain.public_key
         if left_out := top_folders(leave_out):  # in one request, so that no refusal leaves a mirror that copies them
             await self._change(m.ConfigureMirror, name, m.NewMirror(*fields), None, m.TargetSecrets(), "", left_out, ())
         else:
             await self._change(m.AddMirror, name, *fields)
         return chosen.line()
+
+    async def _check_one_key(self, name: str, key: str) -> None:
+        """Raises BadRequest if a new mirror would get a second backup key, although nobody has asked for one."""
+        if not key and (other := await self.keyed_mirror(name)):
+            hint = "give that key, or one from `new_key` if it is lost"
+            raise BadRequest(f"this cluster has a backup key already, which the mirror {other} uses", hint)
+
+    async def keyed_mirror(self, besides: str = "") -> str:
+        """The name of a mirror that has a backup key, or "" if the cluster has none yet."""
+        return next(
+            (each.name for each in await self.list() if each.folder == m.ALL_BUCKETS and each.name != besides), ""
+        )
+
+    async def accept(self, name: str, *, plain: bool = False, no_history: bool = False) -> None:
+        """Accept a weakness of a mirror, so that it may begin and the status shows no problem for it.
+
+        :param plain: whoever holds the target can read the files.
+        :param no_history: a file that is overwritten here is lost at the target too.
+        """
+        found = await self.find(name)
+        if plain and found.details.is_encrypted:
+            raise stays_encrypted(name)
+        await self._note(found.mirror, accepts_plain=plain, accepts_no_history=no_history)
 
     async def unprotected(self) -> m.Unprotected:
         """The buckets that hold data and have no finished backup, among those that this user may list.  The folder ""
@@ -213,8 +242,17 @@ class MirrorRecords:
         self, mirror: m.Mirror, *, disk: m.RemovableState | None = None, test: m.BackupTest | None = None
     ) -> None:
         """For `dfs mirror run`: record the state of the target's disk, or the result of a test of the copy."""
-        name = mirror.name
-        await self._context.mutate(lambda operation: m.NoteMirror(operation, name, mirror.folder, disk, test), m.Done)
+        await self._note(mirror, disk, test)
+
+    async def note_shared_disk(self, mirror: m.Mirror, shares_disk: bool) -> None:
+        """For `dfs mirror run`: record whether the target is a folder on a disk of the cluster."""
+        await self._note(mirror, shares_disk=shares_disk)
+
+    async def _note(
+        self, mirror: m.Mirror, disk: m.RemovableState | None = None, test: m.BackupTest | None = None, **more: bool
+    ) -> None:
+        fields = mirror.name, mirror.folder, disk, test
+        await self._context.mutate(lambda operation: m.NoteMirror(operation, *fields, **more), m.Done)
 
     async def open_target(self, name: str, machine: str = "", test: int = 0) -> m.OpenedTarget:
         """For `dfs mirror run`: fetch the stored target with its secrets.  This takes the cluster's key."""

@@ -45,6 +45,8 @@ class Mirrors(MirrorTargets):
         target_login: Login | str | None = None,
         once: bool = True,
         take_over: bool = False,
+        encrypt: bool = True,
+        history: bool = True,
         interval: float | None = None,
         limit: int | None = None,
         parallel: int | None = None,
@@ -61,6 +63,8 @@ class Mirrors(MirrorTargets):
         :param source_login: for the cluster that has the mirror: a login, its text, or the path of a file that has it.
         :param target_login: the same for the cluster of the target.
         :param once: without it the call goes on, round after round and through outages, until it is cancelled.
+        :param encrypt: only a stored target is encrypted, so a first run to another bucket or disk needs False.
+        :param history: False accepts a target that keeps no history, and cannot be given one.
         :param interval: seconds between two rounds.  By default a busy folder gets one every 30 minutes.
         :param limit: bytes a second.
         :param told: is called for each name that fails.
@@ -81,6 +85,8 @@ class Mirrors(MirrorTargets):
             interval=interval,
             once=once,
             take_over=take_over,
+            encrypt=encrypt,
+            history=history,
         )
 
     async def check(

@@ -108,6 +108,7 @@ class MirrorOptions:
     :ivar interval: seconds between two rounds.  With None, pace.py decides.
     :ivar once: end when the target is up to date.
     :ivar take_over: use a target that is another mirror's, or was promoted.
+    :ivar encrypt, history: False accepts a target that can read the files, or one that keeps no history.
     """
 
     name: str
@@ -116,6 +117,8 @@ class MirrorOptions:
     interval: float | None = None
     once: bool = False
     take_over: bool = False
+    encrypt: bool = True
+    history: bool = True
 
     def __attrs_post_init__(self) -> None:
         if self.take_over and not self.once:

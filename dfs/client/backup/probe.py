@@ -1,5 +1,6 @@
 """Tests a target before it is stored: that it answers, takes the keys, allows all that a mirror does, and is not the
-mirrored cluster itself.  It also finds out whether the target keeps history, and whose copy lies there.
+mirrored cluster itself.  It also finds out whose copy lies there and whether the target keeps history, and gives a new
+bucket one.
 
 Each test of a bucket writes an object with a name of its own.  A shared name would fail even tests that do not overlap:
 B2 may put a write before the delete that another process has made of that key within the last second.
@@ -16,6 +17,8 @@ from dfs.client.backup.rounds.run import cut_text
 from dfs.client.backup.target import removable
 from dfs.client.backup.target.catalog import owner_of
 from dfs.client.backup.target.locations import BucketLocation, directory_of, open_location
+from dfs.client.backup.target.safeguards import HISTORY_DAYS, give_history
+from dfs.client.backup.target.state import NotEncrypted
 from dfs.client.errors import BadRequest, DFSError, Unavailable
 from dfs.client.sync.bucket import Bucket
 from dfs.protocol.messages import MirrorTarget, Refusal, TargetVerdict
@@ -23,6 +26,7 @@ from dfs.runtime.errors import CommandFailed, UsageError
 
 PROBE_PREFIX = ".dfs-mirror.test-"  # 32 hexadecimal digits follow
 ABANDONED_AFTER = 300  # seconds after which no test reads its object any more
+GAVE_HISTORY = f"dfs has turned on the bucket's versioning. Old versions end after {HISTORY_DAYS} days."
 PATIENCE = 8.0  # seconds; somebody waits for the answer
 
 
@@ -35,7 +39,12 @@ async def probe(setup: Setup, prepares: bool) -> TargetVerdict:
     assert target is not None
     setup = evolve(setup, transfer=evolve(setup.transfer, patience=PATIENCE, waits_for_line=False))
     try:
-        return await (_probe_folder(setup, target, prepares) if target.is_folder else _probe_bucket(setup, target))
+        return await (
+            _probe_folder(setup, target, prepares) if target.is_folder else _probe_bucket(setup, target, prepares)
+        )
+    except NotEncrypted:
+        hint = "choose an empty target, or add --no-encrypt to go on with this one"
+        return _refused(BadRequest.code, f"{target.address} holds a backup that is not encrypted", hint)
     except DFSError as error:
         return _refused(error.code or Unavailable.code, error.message, error.hint)
     except (CommandFailed, UsageError) as error:
@@ -62,7 +71,7 @@ async def _probe_folder(setup: Setup, target: MirrorTarget, prepares: bool) -> T
     return evolve(verdict, owner=owner_of(state), owner_folder=state.folder) if state else verdict
 
 
-async def _probe_bucket(setup: Setup, target: MirrorTarget) -> TargetVerdict:
+async def _probe_bucket(setup: Setup, target: MirrorTarget, prepares: bool) -> TargetVerdict:
     async with open_location(setup, target.address) as location:
         assert isinstance(location, BucketLocation)
         bucket = location.bucket
@@ -78,11 +87,14 @@ async def _probe_bucket(setup: Setup, target: MirrorTarget) -> TargetVerdict:
         path = PROBE_PREFIX + token
         await bucket.send("put_object", path, token.encode(), Headers={})
         read, _ = await bucket.read(path)
+        keeps_past = await bucket.has_versions(path)
         await bucket.change("delete_object", path)
         if read != token.encode():
             raise BadRequest(f"{location.title} gave back other bytes than it was given", "choose another service")
 
-        verdict = TargetVerdict(keeps_past=await bucket.has_versions())
+        verdict = TargetVerdict(keeps_past=keeps_past)
+        if prepares and not keeps_past and await give_history(bucket):
+            verdict = TargetVerdict(keeps_past=True, warning=GAVE_HISTORY)
         return evolve(verdict, owner=owner_of(state), owner_folder=state.folder) if state else verdict
 
 

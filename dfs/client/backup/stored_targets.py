@@ -6,17 +6,18 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from urllib.parse import urlsplit
 
 from attrs import evolve, field, frozen
 
-from dfs.client.admin.mirror_records import ALARM_AFTER, MirrorRecords, top_folders
+from dfs.client.admin.mirror_records import ALARM_AFTER, MirrorRecords, stays_encrypted, top_folders
 from dfs.client.folders import under
 from dfs.client.names import check_name
 from dfs.client.past.history import milliseconds
 from dfs.client.results import MirrorSetUp, TargetTest
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, FileExists, Unavailable, error_of
+from dfs.protocol.errors import BadRequest, FileExists, Unavailable, UnknownRequest, VersionMismatch, error_of
 from dfs.runtime.concurrency import pause
 
 S3 = "s3://"
@@ -27,7 +28,7 @@ FOLDER_ALARM_AFTER = 7 * 86400.0  # its disk is meant to be away
 TEST_TIMEOUT = 90.0
 TEST_POLL_INTERVAL = 0.5
 
-READABLE = "The service can read every file. To prevent that, add a mirror with --all and --encrypt."
+READABLE = "The backup is not encrypted, so whoever holds the target can read every file."
 ENCRYPTED = "The files are encrypted, but their names and sizes stay visible."
 OLDER_KEY = (
     "This key was made for a backup without encryption. A restore with it would accept such a backup in the place of "
@@ -35,10 +36,20 @@ OLDER_KEY = (
 )
 KEEPS_PAST = {
     True: "The target works, and keeps history.",
-    False: "The target works, but keeps no history: a file that is overwritten here is lost there too. "
-    "Turn on the bucket's versioning.",
+    False: "The target works, but keeps no history: a file that is overwritten here is lost there too.",
     None: "The target works. Its keys may not ask whether it keeps history, so check that the bucket has versioning.",
 }
+MAY_GET_HISTORY = "If the bucket is new and the keys allow it, dfs turns on its versioning when the backup begins."
+
+
+def cannot_encrypt(what: str, address: str) -> BadRequest:
+    hint = "`dfs mirror add NAME --all --to TARGET` makes an encrypted backup. To go on unencrypted, add --no-encrypt"
+    return BadRequest(f"{what} cannot be encrypted, so whoever holds {address} could read every file", hint)
+
+
+def lacks_history(address: str) -> BadRequest:
+    message = f"{address} keeps no history, so a file that is overwritten here would be lost there too"
+    return BadRequest(message, "turn on the bucket's versioning, or add --no-history")
 
 
 @frozen
@@ -129,10 +140,7 @@ def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -
         f"The target works. {_keeps(target)}" if target.is_folder else KEEPS_PAST[verdict.keeps_past],
         verdict.warning,
     ]
-    if target.is_encrypted:
-        messages.append(ENCRYPTED)
-    elif not target.is_folder:
-        messages.append(READABLE)
+    messages.append(ENCRYPTED if target.is_encrypted else READABLE)
     return TargetTest(verdict.keeps_past, machine, verdict.owner.partition(" ")[2], tuple(filter(None, messages)))
 
 
@@ -145,7 +153,7 @@ def _who_copies(name: str, machine: str) -> str:
 class MirrorTargets(MirrorRecords):
     """The calls of ``fs.mirrors`` that test, store and change a target."""
 
-    async def test_target(self, target: Target, *, encrypt: bool = False) -> TargetTest:
+    async def test_target(self, target: Target, *, encrypt: bool = True) -> TargetTest:
         """Test a target, and change nothing.  The `dfs serve` that would run the mirror does that, as its own user.
 
         :param encrypt: as it would be given to :meth:`set_up`.  It only changes the advice.
@@ -153,13 +161,15 @@ class MirrorTargets(MirrorRecords):
         """
         stored, secrets = stored_form(target)
         machine, verdict = await self._test("", stored, secrets, prepares=False)
+        if verdict.keeps_past is False:
+            verdict = evolve(verdict, warning=MAY_GET_HISTORY)
         return _described(evolve(stored, is_encrypted=encrypt), machine, verdict)
 
-    def new_key(self, *, encrypt: bool = False) -> str:
+    def new_key(self) -> str:
         """Make a backup key for :meth:`set_up`, so that it can be stored before a mirror uses it."""
         from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
 
-        return chosen_key("", encrypt, self._context.runtime.entropy).line()
+        return chosen_key("", self._context.runtime.entropy).line()
 
     async def set_up(
         self,
@@ -168,7 +178,8 @@ class MirrorTargets(MirrorRecords):
         *,
         folder: str | None = None,
         key: str = "",
-        encrypt: bool = False,
+        encrypt: bool = True,
+        history: bool = True,
         leave_out: Iterable[str] = (),
         take_over: bool = False,
         user: str = "",
@@ -179,8 +190,11 @@ class MirrorTargets(MirrorRecords):
         Show the ``messages`` of the result, and store its ``key`` in another place.
 
         :param folder: the bucket to copy.  By default the mirror copies all buckets, and the users.
-        :param key: the backup key of an earlier mirror.  By default a new one is made.
-        :param encrypt: encrypt the files, their metadata and the settings.  Names and sizes stay visible.
+        :param key: the backup key of the cluster's other backups.  For the first one, a key is made by default.
+        :param encrypt: encrypt the files, their metadata and the settings.  Names and sizes stay visible.  A mirror of
+            one bucket cannot be encrypted, and needs False.
+        :param history: a bucket without versioning is given it if it is new, and is refused otherwise.  False takes it
+            as it is.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         :param alarm_after: as for :meth:`add`.  The default is an hour, and for a folder seven days.
         :param take_over: use the target although it holds the copy of another mirror.
@@ -193,11 +207,16 @@ class MirrorTargets(MirrorRecords):
             check_name(text)
         stored, secrets = stored_form(target)
         left_out = top_folders(leave_out)
-        if folder is not None and (left_out or key or encrypt):
-            raise BadRequest("only a mirror of all buckets has a backup key, is encrypted, or leaves buckets out")
+        if folder is not None and (left_out or key):
+            raise BadRequest("only a mirror of all buckets has a backup key, or leaves buckets out")
+        if folder is not None and encrypt:
+            raise cannot_encrypt("a mirror of one bucket", stored.address)
         backup_key = None
+        public_key = b""
         if folder is None:
-            backup_key = chosen_key(key, encrypt, self._context.runtime.entropy)
+            await self._check_one_key(name, key)
+            backup_key = chosen_key(key, self._context.runtime.entropy)
+            public_key = (backup_key if encrypt else backup_key.for_plain).public_key
             if encrypt:
                 stored = evolve(stored, is_encrypted=True)
                 secrets = evolve(secrets, encryption=backup_key.mirror_key.encode())
@@ -205,17 +224,25 @@ class MirrorTargets(MirrorRecords):
             raise FileExists(f"there is a mirror named {name} already", "choose another name, or change that one")
 
         top = m.ALL_BUCKETS if folder is None else under(folder)
-        stored, test = await self._prepare(name, top, stored, secrets, take_over, is_new=True)
+        stored, test = await self._prepare(name, top, stored, secrets, take_over, is_new=True, history=history)
+        if history and test.keeps_past is False:
+            raise lacks_history(stored.address)
         if on_tested:
             on_tested()
         if alarm_after is None:
             alarm_after = FOLDER_ALARM_AFTER if stored.is_folder else ALARM_AFTER
-        new = m.NewMirror(top, user, milliseconds(alarm_after), backup_key.public_key if backup_key else b"")
+        new = m.NewMirror(top, user, milliseconds(alarm_after), public_key)
         await self._change(m.ConfigureMirror, name, new, stored, secrets, test.machine, left_out, ())
+        await self._accept_for_new_target(name, encrypt, history)
         messages = *test.messages, _who_copies(name, test.machine)
         if encrypt and backup_key and not backup_key.is_for_encryption:
             messages += (OLDER_KEY,)
         return MirrorSetUp(test, messages, backup_key.line() if backup_key else "")
+
+    async def _accept_for_new_target(self, name: str, encrypt: bool, history: bool) -> None:
+        if not (encrypt and history):
+            with suppress(UnknownRequest, VersionMismatch):  # the status asks again once all servers are upgraded
+                await self.accept(name, plain=not encrypt, no_history=not history)
 
     async def target(self, name: str) -> Target | None:
         """The stored target of a mirror without its secret, or None if it has none.  Raises FileNotFound."""
@@ -234,27 +261,47 @@ class MirrorTargets(MirrorRecords):
         )
 
     async def set_target(
-        self, name: str, target: Target, *, take_over: bool = False, new_disk: bool = False
+        self,
+        name: str,
+        target: Target,
+        *,
+        take_over: bool = False,
+        new_disk: bool = False,
+        encrypt: bool = True,
+        history: bool = True,
     ) -> tuple[str, ...]:
         """Test a target and store it for a mirror that exists, for example to change its keys.  What the target has is
         not copied again.  If the test fails, nothing changes.  Returns sentences for the owner.
 
         :param target: without a ``secret_key``, the stored one stays, if the service and the access key do.
-        :param take_over: as for :meth:`set_up`.
+        :param take_over, history: as for :meth:`set_up`.
+        :param encrypt: a mirror that is not encrypted cannot become so, and needs False for a new place.
         :param new_disk: prepare the disk that is mounted at the mirror's folder now.  Otherwise that folder is neither
             tested nor touched, so its disk may be away.
         """
         found = await self.find(name)
         stored, secrets = stored_form(target)
-        if (former := found.details.target) is not None:
+        former = found.details.target
+        is_new_place = former is None or (former.address, former.endpoint_url) != (stored.address, stored.endpoint_url)
+        if is_new_place and encrypt and not (found.details.is_encrypted or found.details.accepts_plain):
+            raise cannot_encrypt(f"the mirror {name}", stored.address)
+        if found.details.is_encrypted and not encrypt:
+            raise stays_encrypted(name)
+        if former is not None:
             stored = evolve(stored, is_encrypted=former.is_encrypted)
             if former.is_folder and stored.address == former.address and stored.machine in ("", former.machine):
                 stored = evolve(stored, machine=former.machine, folder_id=former.folder_id)
                 if not (new_disk or take_over):
                     await self._store_untested(found, stored, former)
+                    await self._accept_for_new_target(name, encrypt, history)
                     return (_keeps(stored),)
-        stored, test = await self._prepare(name, found.mirror.folder, stored, secrets, take_over, is_new=False)
+        stored, test = await self._prepare(
+            name, found.mirror.folder, stored, secrets, take_over, is_new=False, history=history
+        )
+        if is_new_place and history and test.keeps_past is False:
+            raise lacks_history(stored.address)
         await self._change(m.ConfigureMirror, name, None, stored, secrets, test.machine, (), ())
+        await self._accept_for_new_target(name, encrypt, history)
         return *test.messages, _who_copies(name, test.machine)
 
     async def copy_now(self, name: str) -> None:
@@ -287,10 +334,19 @@ class MirrorTargets(MirrorRecords):
         )
 
     async def _prepare(
-        self, name: str, folder: str, target: m.MirrorTarget, secrets: m.TargetSecrets, take_over: bool, is_new: bool
+        self,
+        name: str,
+        folder: str,
+        target: m.MirrorTarget,
+        secrets: m.TargetSecrets,
+        take_over: bool,
+        is_new: bool,
+        history: bool = True,
     ) -> tuple[m.MirrorTarget, TargetTest]:
         """Test a target for the mirror ``name`` of ``folder``, and complete it with what the test has found."""
-        machine, verdict = await self._test("" if is_new else name, target, secrets, prepares=True)
+        if target.is_folder and not history:
+            raise BadRequest("a folder always keeps history", "leave --no-history out; --keep sets for how long")
+        machine, verdict = await self._test("" if is_new else name, target, secrets, prepares=history)
         test = _described(target, machine, verdict)
 
         cluster = (await self._context.ask(m.GetStatus(), m.Status)).cluster_id.hex()

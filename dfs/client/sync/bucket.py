@@ -410,14 +410,20 @@ class Bucket:
         entry = Entry(found.get("Size", -1), time_ns, etag=etag_of(found), version=found.get("VersionId") or "")
         return key_of(found).removeprefix(self.prefix), entry
 
-    async def has_versions(self) -> bool | None:
-        """Whether versioning is on.  None if the keys may not ask."""
+    async def has_versions(self, written: str = "") -> bool | None:
+        """Whether versioning is on.  None if the keys may not ask.
+
+        :param written: an object that was just written.  If the keys may not ask, its version id tells.
+        """
         try:
             answer = await self.service.call("get_bucket_versioning", Bucket=self.name)
         except Unsupported:
             return False
         except UNANSWERED:
-            return None
+            if not written:
+                return None
+            headers = (await self.head(written)).headers or {}
+            return headers.get("x-amz-version-id", "null") != "null"
         return bool(answer.get("Status") == "Enabled")
 
     async def _present(self) -> Listing:

@@ -10,6 +10,7 @@ from dfs.metaserver.tables.clock import age_ms
 from dfs.metaserver.tables.mirrors import failing_since, list_mirrors
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.subscriptions import Progress
+from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.messages import ProblemKind, RemovableState
 from dfs.protocol.messages.events import LOSS_SHOWN_MS
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, RESTORED, MirrorLag, waiting
@@ -28,6 +29,8 @@ async def round(leader: Leader) -> bool:
     if leader.active:
         failing_ms = {name: age_ms(stamp, leader.now_ms()) for name, stamp in failures.items()}
         alarms = {each.mirror.name: _alarm(each, failing_ms.get(each.mirror.name, 0)) for each in mirrors}
+        if leader.feature_level.has(LEVEL_10):  # before that, an acceptance could not be stored
+            alarms = {each.mirror.name: alarms[each.mirror.name] or _unsafe(each) for each in mirrors}
         found = {name: alarm for name, alarm in alarms.items() if alarm}
         services.alarms.replace(ProblemKind.MIRROR, found, {each.mirror.name: each.mirror.folder for each in mirrors})
         _update_target_alarms(leader, targets)
@@ -49,6 +52,26 @@ def _update_target_alarms(leader: Leader, targets: list[Progress]) -> None:
             lost.setdefault(folder, f"dfs has passed over {what}; `dfs notify list` names the last one")
     leader.services.alarms.replace(ProblemKind.EVENTS_LATE, late)
     leader.services.alarms.replace(ProblemKind.EVENTS_LOST, lost, {folder: folder for folder in lost})
+
+
+def _unsafe(found: MirrorLag) -> str:
+    """The alarm for a backup that is readable or has no history, if the owner has not accepted that."""
+    name = found.mirror.name
+    report = found.mirror.report
+    details = found.details
+    if report.target.startswith(("s3://", "/")) and not (details.is_encrypted or details.accepts_plain):
+        return (
+            f"the backup {name} is not encrypted, so whoever holds its target can read every file. "
+            "Add an encrypted one with `dfs mirror add NAME --all --to TARGET`, and then remove this one. "
+            f"To keep it as it is, run `dfs mirror change {name} --no-encrypt`"
+        )
+    if report.keeps_past is False and not details.accepts_no_history:
+        remedy = "Schedule snapshots there" if report.target.startswith("dfs:") else "Turn on the bucket's versioning"
+        return (
+            f"the target of the backup {name} keeps no history, so a file that is overwritten here is lost there too. "
+            f"{remedy}. To keep it as it is, run `dfs mirror change {name} --no-history`"
+        )
+    return ""
 
 
 def _alarm(found: MirrorLag, failing_ms: int) -> str:

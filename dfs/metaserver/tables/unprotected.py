@@ -19,7 +19,9 @@ def page(store: IKeyValueStore, user: Principal, start: str) -> tuple[list[Usage
     """A page of the buckets without a finished backup that the user may list, from ``start`` on.  Also returns where
     the next page begins.
     """
-    mirrors = [mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS)]
+    mirrors = [
+        each for name, each in schema.MIRRORS.page(store, MAX_MIRRORS) if not details_of(store, name).shares_disk
+    ]
     copied = {mirror.folder for mirror in mirrors if mirror.position}
     wholes = [mirror for mirror in mirrors if mirror.is_whole]
 

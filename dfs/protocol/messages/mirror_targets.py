@@ -11,9 +11,10 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Blob, Text
+from dfs.codec.fields import U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.messages.batches import Refusal
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.users import UserName
@@ -129,6 +130,8 @@ class MirrorDetails:
     :ivar machine: the machine whose `dfs serve` runs the mirror, or "".
     :ivar edition: changes with the target and its secrets, so that the runner is started anew.
     :ivar disk, test: as the runner has last noted them.
+    :ivar accepts_plain, accepts_no_history: the owner has said --no-encrypt, or --no-history.
+    :ivar shares_disk: the target is a folder on a disk of the cluster, so it does not count as a backup.
     """
 
     target: MirrorTarget | None = None
@@ -137,6 +140,9 @@ class MirrorDetails:
     edition: U64 = 0
     disk: RemovableState = RemovableState.UNKNOWN
     test: BackupTest | None = None
+    accepts_plain: Annotated[bool, Since(LEVEL_10)] = False
+    accepts_no_history: Annotated[bool, Since(LEVEL_10)] = False
+    shares_disk: Annotated[bool, Since(LEVEL_10)] = False
 
     @property
     def is_encrypted(self) -> bool:
@@ -174,7 +180,7 @@ class ConfigureMirror:
 @record
 class NoteMirror:
     """The process that runs a mirror records the state of the target's disk, or the result of a test of the copy.
-    What is None stays as it is.
+    What the owner accepts is recorded in this way too.  What is None stays as it is, and so does an acceptance.
     """
 
     operation: Operation
@@ -182,6 +188,9 @@ class NoteMirror:
     folder: Name
     disk: RemovableState | None
     test: BackupTest | None
+    accepts_plain: Annotated[bool, Since(LEVEL_10)] = False
+    accepts_no_history: Annotated[bool, Since(LEVEL_10)] = False
+    shares_disk: Annotated[bool | None, Since(LEVEL_10)] = None
 
 
 @record
@@ -239,7 +248,7 @@ class TestTarget:
 
     :ivar number: random, and not 0.
     :ivar name: the mirror whose stored secrets stand in for empty ones, or "".
-    :ivar prepares: the target is about to be stored, so a folder is marked as one.
+    :ivar prepares: the target is about to be stored, so a folder is marked as one, and a new bucket gets versioning.
     """
 
     number: U64

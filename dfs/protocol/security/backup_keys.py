@@ -84,8 +84,8 @@ _TAG_LENGTH = 16
 class BackupKey:
     """The private key that decrypts a backup.  The owner keeps it outside the cluster.
 
-    :ivar is_for_encryption: it is written as an identity of `age`, and accepts only an encrypted backup.  Nothing at a
-        target could say that, because whoever writes there could take it away.
+    :ivar is_for_encryption: it is written as an identity of `age`, as every new key is.  It accepts a plain backup only
+        if that was made with :attr:`for_plain`, because whoever writes to a target could put a plain one there.
     """
 
     secret: bytes = field(repr=False)
@@ -129,6 +129,17 @@ class BackupKey:
         return X25519PrivateKey.from_private_bytes(self.secret).public_key().public_bytes_raw()
 
     @property
+    def for_plain(self) -> BackupKey:
+        """The key for the users of a backup that is not encrypted.  Its public key does not follow from that of `age`,
+        so only a mirror that the owner has set up with this key can name it.
+        """
+        return BackupKey(age.hkdf(self.secret, b"", b"dfs plain backup 1")) if self.is_for_encryption else self
+
+    def fits(self, sealed: bytes) -> bool:
+        """Whether these users were sealed for this key."""
+        return sealed[1:_ID_END] == _key_id(self.public_key)
+
+    @property
     def mirror_key(self) -> MirrorKey:
         return MirrorKey(age.hkdf(self.secret, b"", b"dfs mirror key 1"), self.public_key)
 
@@ -137,7 +148,9 @@ class BackupKey:
         newer = BadRequest("the users in this backup were saved by a newer dfs", "upgrade dfs on this machine")
         if sealed[:1] > _VERSION:
             raise newer
-        if sealed[1:_ID_END] != _key_id(self.public_key):
+        if not self.fits(sealed):
+            if self.is_for_encryption:
+                return self.for_plain.open(sealed)
             hint = "give the key that `dfs mirror add --all` saved, or leave it out to restore only the files"
             raise PermissionDenied("this backup was made with another backup key", hint)
 
@@ -154,12 +167,9 @@ class BackupKey:
             raise BadRequest("the users in this backup are damaged, or someone has changed them", hint) from None
 
 
-def chosen_key(line: str, encrypt: bool, entropy: Callable[[int], bytes]) -> BackupKey:
+def chosen_key(line: str, entropy: Callable[[int], bytes]) -> BackupKey:
     """The key for a new mirror: the one in ``line``, or without that a new one.  Raises BadRequest."""
-    key = BackupKey.parse(line) if line else BackupKey(entropy(KEY_LENGTH), encrypt)
-    if key.is_for_encryption and not encrypt:  # a restore with it would refuse this backup
-        raise BadRequest("this backup key is for an encrypted backup", "add --encrypt, or have a new key made")
-    return key
+    return BackupKey.parse(line) if line else BackupKey(entropy(KEY_LENGTH), is_for_encryption=True)
 
 
 def seal(plain: bytes, public_key: bytes, entropy: bytes) -> bytes:

@@ -90,6 +90,7 @@ class RemovableHunt:
         target = evolve(target, folder_id=verdict.folder_id)
         new = m.NewMirror(m.ALL_BUCKETS, "", int(FOLDER_ALARM_AFTER * 1000), key.public_key)
         await self._files.mirrors._change(m.ConfigureMirror, NAME, new, target, secrets, "", (), ())
+        await self._files.mirrors.accept(NAME, plain=not encrypts)
         return key
 
     async def _step(self, step: int, dice: Dice) -> None:

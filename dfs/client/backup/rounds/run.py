@@ -17,7 +17,7 @@ from dfs.client.backup.rounds.pace import Pace, period_of
 from dfs.client.backup.rounds.rounds import Round
 from dfs.client.backup.rounds.spot_check import spot_check
 from dfs.client.backup.source.settings import settings_of
-from dfs.client.backup.target import past, removable
+from dfs.client.backup.target import past, removable, safeguards
 from dfs.client.backup.target.catalog import owner_of
 from dfs.client.backup.target.descent import check_descent
 from dfs.client.backup.target.keys import with_key_of
@@ -121,6 +121,7 @@ class Runner:
         self._encrypts_since = None
         mirror = (await self._find(client))[0]
         await client.mirrors.move(mirror, self._number, MirrorStep.REPORT)  # may this user run it?
+        await safeguards.check_encryption(client, self._options, self._setup.stored is not None)
         self._target = self._target or self._setup.reported(under(self._options.target))
         try:
             setup = await with_key_of(self._setup, client, mirror.name)
@@ -129,6 +130,8 @@ class Runner:
             async with open_location(setup, self._options.target, writes=True) as location:
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
                 await removable.check_disk(location, self._cluster, mirror.name)
+                await safeguards.check_history(client, self._options, location)
+                await removable.note_shared_disk(client, mirror.name, location)
                 self._takes_over = self._options.take_over or await self._may_take_over(client, location)
                 result = await self._rounds(client, location)
                 await self._disk.rest(client, mirror, location)

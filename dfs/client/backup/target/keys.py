@@ -14,11 +14,13 @@ from typing import TypeVar
 from attrs import evolve
 
 from dfs.client.backup.options import Setup
+from dfs.client.backup.target.catalog import Catalog
 from dfs.client.backup.target.locations import BucketLocation, Location
-from dfs.client.backup.target.state import StateEncrypted, not_encrypted
+from dfs.client.backup.target.state import State, StateDamaged, StateEncrypted, not_encrypted
 from dfs.client.base import BaseClient
 from dfs.client.errors import PermissionDenied
 from dfs.client.folders import under
+from dfs.protocol.messages import ALL_BUCKETS
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.mirror_keys import MirrorKey
 from dfs.runtime.errors import CommandFailed, UsageError
@@ -65,10 +67,22 @@ async def load_with(
         _check_top(location)
         return location, await load(location)
 
-    must_be_encrypted = known is not None or (key is not None and key.is_for_encryption)
+    must_be_encrypted = known is not None or (key is not None and not _accepts_plain(key, found, location.title))
     if found is not None and must_be_encrypted:
         raise not_encrypted(location.title)
     return location, found
+
+
+def _accepts_plain(key: BackupKey, found: object, where: str) -> bool:
+    """Whether a key accepts what was found in a plain copy.  One of `age` does if the copy was set up with it."""
+    if not key.is_for_encryption:
+        return True
+    if not isinstance(found, State) or found.folder != ALL_BUCKETS:
+        return False
+    try:
+        return key.for_plain.fits(Catalog.of(found, where).sealed_users)
+    except StateDamaged:
+        return False
 
 
 def _check_top(location: BucketLocation) -> None:

@@ -59,6 +59,15 @@ async def begin(location: Location) -> None:
         await location.client.history.configure(location.prefix, schedules=SCHEDULES)
 
 
+async def will_be_kept(location: FolderLocation) -> bool:
+    """Whether a folder of a cluster has a history, or gets one from :func:`begin`."""
+    top = top_folder(location.prefix)
+    history = (await location.client.folders.info(top)).history
+    if history.schedules or history.window_ms:
+        return True
+    return location.prefix == top and (await location.client.users.whoami()).user.admin
+
+
 async def keep(location: Location, is_finished: bool) -> Past:
     """
     Have the target keep its past, after a round has saved its state.  Only a finished round gets snapshots, so none are
@@ -67,7 +76,7 @@ async def keep(location: Location, is_finished: bool) -> Past:
     if directory := directory_of(location):
         await directory.end_round()
     if isinstance(location, BucketLocation):
-        return Past(await location.bucket.has_versions())
+        return Past(await location.bucket.has_versions(STATE))
     history = (await location.client.folders.info(top_folder(location.prefix))).history
     periods = [each.every_ms / 1000 for each in history.schedules if each.after_rounds]
     if periods and is_finished:

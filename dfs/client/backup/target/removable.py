@@ -37,6 +37,23 @@ async def prepare(setup: Setup, client: BaseClient, path: str, is_trial: bool = 
         return await service.prepare(is_trial), warning
 
 
+async def note_shared_disk(client: BaseClient, name: str, location: Location) -> None:
+    """Tell the cluster whether a mirror's target is a folder on one of the cluster's own disks."""
+    # Only an admin may see the disks, and a cluster that is being upgraded keeps no such note.
+    with suppress(PermissionDenied, UnknownRequest, VersionMismatch):
+        is_shared = False
+        if service := directory_of(location):
+            disks = [node.disk for node in await client.operator.nodes() if node.disk]
+            is_shared = await service.run(_is_on_one_of, location.setup.drives, service.url, disks)
+        if (found := await client.mirrors.find(name)).details.shares_disk != is_shared:
+            await client.mirrors.note_shared_disk(found.mirror, is_shared)
+
+
+def _is_on_one_of(drives: Drives, path: str, disks: list[DiskInfo]) -> bool:
+    device = _device_of(drives, path)
+    return device is not None and any(each.device == device == _device_of(drives, each.folder) for each in disks)
+
+
 async def check_mounted(setup: Setup, path: str) -> None:
     """Raises CommandFailed if a folder that has held a backup is now an ordinary one of the system's disk."""
     drives = setup.drives

@@ -65,8 +65,11 @@ class NotEncrypted(OtherKey):
 
 
 def not_encrypted(where: str) -> OtherKey:
-    hint = "if it was, somebody has replaced it, and --at takes an earlier copy; an encrypted mirror needs a new target"
-    return NotEncrypted(f"the backup in {where} is not encrypted, but this key is for an encrypted one", hint, 6)
+    hint = (
+        "try the key that was saved for it, such as usb-backup.key. Its files also come back without a key. "
+        "If you did encrypt it, somebody has changed it, and --at takes an earlier copy"
+    )
+    return NotEncrypted(f"the backup in {where} is not encrypted, so it has another key", hint, 6)
 
 
 def wrong_key(where: str) -> OtherKey:

@@ -29,7 +29,7 @@ def encrypt(case):
     """Replace the mirror m with an encrypted one of all buckets.  Returns the file with its key."""
     case.do(case.fs.mirrors.remove("m"))
     target = Target(TARGET, case.service.url, "key", "secret")
-    return key_file(case, case.do(case.fs.mirrors.set_up("m", target, encrypt=True)).key)
+    return key_file(case, case.do(case.fs.mirrors.set_up("m", target, history=False)).key)
 
 
 def key_file(case, line):
@@ -252,12 +252,11 @@ class RunnerTests(EncryptedCase):
 
     @slow
     def test_command(self):
-        """--encrypt needs a target, takes a key of 0.6.0 with a warning, and gives no plain mirror its new key."""
+        """--encrypt needs a target, and takes a key of 0.6.0 with a warning."""
         self.patch(clusters, "read_secret_key", lambda: "secret")
         older = key_file(self, BackupKey(bytes(32)).line())
         add = f"add other --all --backup-key {older} --encrypt"
         self.assertIn("only with --all and --to", self.refusal(add))
-        self.assertRaises(BadRequest, self.mirror, f"add other --all --backup-key {self.key}")
 
         added = self.mirror(f"{add} --to s3://backup/q --endpoint-url {self.service.url} --access-key key")
         self.assertIn(OLDER_KEY, added["messages"])
@@ -270,12 +269,12 @@ class RunnerTests(EncryptedCase):
         """A runner that goes on while its plain mirror is replaced by an encrypted one sends no more plaintext."""
         self.do(self.fs.mirrors.remove("m"))
         self.do(self.fs.mirrors.add_all("m"))
-        running = self.begin("run m s3://backup/plain --interval 30")
+        running = self.begin("run m s3://backup/plain --interval 30 --no-encrypt")
         self.world.run_until(lambda: "plain/a/kept" in self.service.objects())
         self.world.run(5.0)
         encrypt(self)
         self.put("new")
-        with self.assertRaisesRegex(CommandFailed, "is not encrypted"):
+        with self.assertRaisesRegex(UsageError, "is encrypted, and stays so"):
             self.world.run_until(running, 300)
         self.assertNotIn("plain/a/new", self.service.objects())
 

@@ -68,6 +68,7 @@ class MirrorCase(SynchronousTestCase):
         self.logins = logins
         self.reader = logins["reader"]
         self.do(self.fs.mirrors.add("m", "a", user="reader"))
+        self.do(self.fs.mirrors.accept("m", plain=True, no_history=True))
         self.out = self.enterContext(redirect_stdout(io.StringIO()))
         self.errors = self.enterContext(redirect_stderr(io.StringIO()))
 

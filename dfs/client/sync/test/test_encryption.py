@@ -209,8 +209,8 @@ class KeyTests(SynchronousTestCase):
     def test_both_forms(self):
         """A key of 0.6.0 encrypts too, but a key for encryption makes no plain backup."""
         older = BackupKey(KEY.secret)
-        self.assertEqual(chosen_key(older.line(), True, bytes).mirror_key, KEY.mirror_key)
-        self.assertRaises(BadRequest, chosen_key, IDENTITY, False, bytes)
+        self.assertEqual(chosen_key(older.line(), bytes).mirror_key, KEY.mirror_key)
+        self.assertNotEqual(chosen_key(IDENTITY, bytes).for_plain.public_key, KEY.public_key)
 
     def test_state(self):
         """A state opens only at its place, unchanged, and if it is no file of the source."""

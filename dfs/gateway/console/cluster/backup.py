@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from dfs.client.backup.key_text import key_text
 from dfs.client.backup.mirrors import Target
 from dfs.client.errors import DFSError, PermissionDenied
 from dfs.gateway.console.call import Call, Document, argument
@@ -66,8 +67,10 @@ async def test_target(call: Call) -> Document:
 
 
 async def new_key(call: Call) -> Document:
+    """A backup key, and the text of its file for this target.  A second try gives the key of the first."""
     await _require_admin(call)
-    return {"key": call.fs.mirrors.new_key(encrypt=argument(call.arguments, "encrypt", bool))}
+    key = call.optional("key") or call.fs.mirrors.new_key()
+    return {"key": key, "text": key_text(key, call.services.runtime.wall_time(), _target(call))}
 
 
 async def add(call: Call) -> Document:
@@ -75,10 +78,11 @@ async def add(call: Call) -> Document:
     if not (key := call.text("key")):
         raise HttpError(400, "The request needs the backup key that you have saved.")
     encrypt = argument(call.arguments, "encrypt", bool)
+    history = argument(call.arguments, "history", bool)
     left_out = _buckets(call, "leave_out")
     with _with_own_hints("Setting it up has failed"):
         done = await call.fs.mirrors.set_up(
-            call.text("name").strip(), _target(call), key=key, encrypt=encrypt, leave_out=left_out
+            call.text("name").strip(), _target(call), key=key, encrypt=encrypt, history=history, leave_out=left_out
         )
     return {"messages": done.messages}
 

@@ -11,10 +11,13 @@ export async function backupPage(root, signal) {
   const { buckets } = await get("backup-buckets");
   const verdict = h("div.verdict"), list = h("section.stack"), adding = h("section.stack");
   const drawForm = (newName) => fill(adding, h("h2", {}, "Add a backup"), addForm(buckets, newName, drawForm));
+  let hadKey = false;
   function draw() {
     if (!health || signal.aborted) return;
     const { mirrors } = health;
-    if (!adding.firstChild) drawForm();
+    const hasKey = mirrors.some((each) => each.folder === "*");
+    if (!adding.firstChild || (hadKey && !hasKey)) drawForm();  // without a backup, the form makes a new key
+    hadKey = hasKey;
     update(verdict, h("h1", {}, mirrors.length ? "Backup" : "There is no backup yet."),
       h("p", {}, "A backup keeps a copy of all buckets and users in another place, and dfs tests it each week."));
     list.hidden = !mirrors.length;
@@ -74,24 +77,28 @@ function freeName(stem, newName, number = 1) {
 
 function addForm(buckets, newName, added) {
   const machines = (health.picture?.machines ?? []).map(({ name }) => [name, name]);
+  const noHistory = option({ type: "checkbox" }, "Accept a bucket without history",
+    "A file that is overwritten here is then lost there too. Cloudflare R2 and Garage need this.");
   const service = h("fieldset", {},
     field("Bucket at the service", { name: "bucket", required: true, placeholder: "backup" }),
     field("URL of the service (empty for Amazon)", { name: "endpoint_url", placeholder: "https://s3.example.com" }),
     field("Access key", { name: "access_key", required: true }),
     field("Secret key", { name: "secret_key", type: "password", required: true, autocomplete: "new-password" }),
-    field("Region (optional)", { name: "region" }));
+    field("Region (optional)", { name: "region" }), noHistory);
   const folder = h("fieldset", {},
     field("Folder on the server", { name: "folder", required: true, placeholder: "/mnt/usb" }),
     machines.length > 1 && choice("Machine that has the folder", "machine", machines));
   const name = field("Name of the mirror", { name: "name", required: true });
-  const encrypt = option({ type: "checkbox", name: "encrypt" }, "Encrypt the files",
+  const encrypt = option({ type: "checkbox", name: "encrypt", checked: true }, "Encrypt the files",
     "Names and sizes stay visible. Without the backup key nothing can be restored.");
+  const hasKey = Boolean(newName) || health.mirrors.some((each) => each.folder === "*");
+  const savedKey = hasKey && field("Backup key that you saved for your other backups",
+    { name: "key", type: "password", required: true, autocomplete: "off", placeholder: `The last line of ${KEY_FILE}` });
   const boxes = bucketBoxes(buckets), outcome = h("div.stack.tight.outcome", { "aria-live": "polite" });
 
   function choose(isFolder) {
     service.hidden = service.disabled = isFolder;
     folder.hidden = folder.disabled = !isFolder;
-    encrypt.control.checked = !isFolder;
     name.control.defaultValue = freeName(isFolder ? "usb" : "cloud", newName);
     fill(outcome);
   }
@@ -101,7 +108,8 @@ function addForm(buckets, newName, added) {
   function wanted() {
     const values = Object.fromEntries(new FormData(node));
     const address = values.folder ?? `s3://${values.bucket.trim().replace(/^s3:\/\//, "")}`;
-    return { ...values, address, encrypt: encrypt.control.checked, leave_out: checkedIn(boxes) };
+    const history = service.disabled || !noHistory.control.checked;
+    return { ...values, address, encrypt: encrypt.control.checked, history, leave_out: checkedIn(boxes) };
   }
   /** Test the target, and show the outcome. Resolves to whether it can be used. */
   async function test(backup) {
@@ -114,28 +122,34 @@ function addForm(buckets, newName, added) {
       return false;
     }
   }
-  const keys = new Map();  // a second try gets the same key, because its file may be saved already
+  let made;  // a second try gets the same key, because its file may be saved already
   async function begin() {
     const backup = wanted();
     if (!(await test(backup))) return;
-    const { encrypt } = backup;
-    if (!keys.has(encrypt)) keys.set(encrypt, (await post("backup-key", { encrypt })).key);
-    offerKey(backup, keys.get(encrypt), added);
+    if (hasKey) return addBackup(backup, added);
+    made = await post("backup-key", { ...backup, key: made?.key ?? "" });
+    offerKey(backup, made, added);
   }
 
   choose(false);
   const node = form([
     h("fieldset", {}, h("legend", {}, "Where to"), kind("An S3 service", false), kind("A folder, such as a USB disk", true)),
-    service, folder, encrypt,
+    service, folder, encrypt, savedKey,
     buckets.length > 0 && h("details", {}, h("summary", {}, "Leave buckets out"), boxes),
     name, outcome,
   ], "Begin the backup", begin, button("Test the target", () => node.reportValidity() && test(wanted())));
   return node;
 }
 
+async function addBackup(backup, added) {
+  const { messages } = await post("add-backup", backup);
+  toast(prose(messages.at(-1)));
+  added(backup.name.trim());
+}
+
 /** Show a new backup key, and add the mirror once the admin has saved it. */
-function offerKey(backup, key, added) {
-  const file = URL.createObjectURL(new Blob([`${key}\n`], { type: "application/octet-stream" }));
+function offerKey(backup, { key, text }, added) {
+  const file = URL.createObjectURL(new Blob([text], { type: "application/octet-stream" }));
   const without = backup.encrypt ? "nothing can be restored" : "a restore brings the files, but no users and no keys";
   const box = dialog("Save the backup key", [
     h("p", {}, `It is shown only this once. Without it ${without}. Keep it in another place than the server, `
@@ -143,10 +157,6 @@ function offerKey(backup, key, added) {
     copyable(key),
     h("p", {}, h("a", { href: file, download: KEY_FILE }, `Download ${KEY_FILE}`)),
     option({ type: "checkbox", required: true }, "I have saved the key"),
-  ], "Begin", async () => {
-    const { messages } = await post("add-backup", { ...backup, key });
-    toast(prose(messages.at(-1)));
-    added(backup.name.trim());
-  });
+  ], "Begin", () => addBackup({ ...backup, key }, added));
   box.addEventListener("close", () => URL.revokeObjectURL(file));
 }

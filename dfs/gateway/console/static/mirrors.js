@@ -27,6 +27,7 @@ export function mirrorState(mirror) {
       target ? [" to ", named(target)] : " has not been copied yet", mirror.is_encrypted && ", encrypted"),
     disk && !health.stale && h("p", {}, DISKS[disk]),
     left_out.length > 0 && h("p.soft", {}, "Left out: ", left_out.map((each, at) => [at > 0 && ", ", bucketTitle(each)])),
+    mirror.shares_disk && h("p.error", {}, "This is no backup, because the folder is on a disk of the cluster."),
     keeps_past === false && h("p.soft", {}, "The target keeps no history."),
     target && h("p.soft", {}, mirror.tested_ms ? `Last tested on ${date(mirror.tested_ms)}.` : "Not tested yet."),
     trouble.filter(Boolean).map((sentence) => h("p.error", {}, named(sentence))),

@@ -382,7 +382,7 @@ function mirrorLines(bucket, mirror) {
     h("p.row", {}, h("span", {}, named(name), target && [" to ", named(target)]),
       act("Remove", "remove-mirror", ["Remove the mirror ", named(name), "?"])),
     h(mirror.state === "behind" ? "p.error" : "p.soft", {}, mirrorState(mirror)),
-    !target && copyable(`dfs mirror run ${name} s3://BUCKET/PREFIX`),
+    !target && copyable(`dfs mirror run ${name} s3://BUCKET/PREFIX --no-encrypt`),
     problem && h("p.error", {}, "Its last round failed: ", named(problem)),
     mirror.keeps_past === false &&
       note("The target keeps no history, so a file that is overwritten here is lost there too."),

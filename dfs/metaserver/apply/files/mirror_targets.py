@@ -31,7 +31,9 @@ def configure(state: Transaction, command: commands.ConfigureMirror) -> m.Mirror
             raise BadRequest(f"the encryption of the mirror {name} cannot be turned on or off", "add another mirror")
         details = evolve(details, target=command.target, machine=command.machine, edition=state.stamp())
         if former.target is not None and _place_of(former.target) != _place_of(command.target):
-            details = evolve(details, disk=m.RemovableState.UNKNOWN, test=None)
+            details = evolve(
+                details, disk=m.RemovableState.UNKNOWN, test=None, accepts_no_history=False, shares_disk=False
+            )
         record = evolve(record, secrets=command.secrets)
     state.put(MIRROR_TARGETS, name, evolve(record, details=details))
 
@@ -65,7 +67,14 @@ def note(state: Transaction, command: m.NoteMirror) -> m.Done:
     details = record.details
     disk = details.disk if command.disk is None else command.disk
     test = details.test if command.test is None else _after_test(state, details.test, command.test)
-    details = evolve(details, disk=disk, test=test)
+    details = evolve(
+        details,
+        disk=disk,
+        test=test,
+        accepts_plain=details.accepts_plain or command.accepts_plain,
+        accepts_no_history=details.accepts_no_history or command.accepts_no_history,
+        shares_disk=details.shares_disk if command.shares_disk is None else command.shares_disk,
+    )
     state.put(MIRROR_TARGETS, mirror.name, evolve(record, details=details))
     return m.Done()
 
