@@ -20,6 +20,8 @@ SMALL_CAPACITIES = (100 << 20, 160 << 20)
 SMALLER_CAPACITY = 400 << 20
 """Of the smaller drives in a machine that also has large ones."""
 
+SPREAD_TIMEOUT = 60.0
+
 LAST_SPACE = CHUNK_SIZE - (512 << 10)  # too little for healing, until the old file has gone
 OLD_LENGTH = 3 << 20
 NEW_LENGTHS = (100, 70_000, 300_000)
@@ -83,10 +85,21 @@ async def add_small_machine(owner: Owner, disks: int, capacity: int) -> None:
     assert len(small_machines(after.layout)) == 1, "status does not know that a machine is small"
 
 
+async def _await_spreading(owner: Owner) -> None:
+    """Wait until status says that the files survive the loss of a machine.  Those that were stored while the disks of
+    one were away have all their copies, but must still spread.  Raises AssertionError after SPREAD_TIMEOUT.
+    """
+    end = owner.world.clock.now + SPREAD_TIMEOUT
+    while not ((health := await owner.health()) and health.survives and health.survives.files.machines):
+        assert owner.world.clock.now < end, "the files do not spread over the machines"
+        await owner.sleep(3.0)
+
+
 async def switch_each_off(owner: Owner) -> None:
     """Cut the power of each machine of a cluster at rest in turn.  The others must serve all files meanwhile, and take
     an upload.  Raises AssertionError, DFSError.
     """
+    await _await_spreading(owner)
     for machine in owner.machines:
         other = next(each for each in owner.machines if each is not machine)
         async with owner.client(other) as client:
