@@ -220,7 +220,7 @@ def make_free_space(facts: Facts) -> tuple[Advice, ...]:
         return add, Advice(text, reason, (tuple(shlex.split(space.command)),))
 
     if space is not None and space.remedy is Remedy.REMOVE_MIRROR:
-        text = f"Let the mirror {space.place} catch up. This shows what holds it up."
+        text = f"Let the mirror {space.place} catch up. This shows what holds it up, such as a disk that is away."
         why = f"Deleted and replaced files keep their space until its next round, which frees {space.gain}."
         catch_up = Advice(text, joined(why, holders), (("dfs", "mirror", "list"),))
         cost = "The backup stops until you add it again. The target keeps its files, and they are not copied again."

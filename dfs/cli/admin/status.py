@@ -169,6 +169,8 @@ def mirror_line(mirror: dict[str, Any]) -> str:
         parts.append("no backup, because it is on a disk of the cluster")
     if mirror.get("disk"):
         parts.append(DISK_TEXTS[mirror["disk"]])
+    if mirror.get("disk") == "absent" and mirror["copied_up_to_ms"] is not None:
+        parts[-1] += f", and was last updated on {show_time(mirror['copied_up_to_ms'])[:10]}"
     if left_out := mirror.get("left_out"):
         parts.append(f"leaves out {', '.join(map(folder_title, left_out))}")
     where = folder_title(mirror["folder"]) + (f" to {mirror['target']}" if mirror["target"] else "")

@@ -16,6 +16,7 @@ from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import name_flag, read_secret
 from dfs.cli.output import printable
 from dfs.client.api import Client
+from dfs.client.backup import turns
 from dfs.client.backup.stored_targets import MIN_RATE_LIMIT, Target
 from dfs.client.errors import BadRequest
 from dfs.client.sync.options import S3
@@ -29,6 +30,7 @@ CHANGE_EXAMPLES = """examples:
   dfs mirror change cloud --access-key KEY     a new key; it asks for the secret
   dfs mirror change cloud --leave-out camera   copy this bucket no more
   dfs mirror change cloud --now                copy the waiting changes at once
+  dfs mirror change usb --to /mnt/usb          add a second disk, as usb-2
   dfs mirror change cloud --limit 20Mbit"""
 
 
@@ -127,9 +129,12 @@ async def _change_target(client: Client, options: argparse.Namespace) -> tuple[s
 async def change(client: Client, options: argparse.Namespace) -> int:
     name = options.name
     await check_buckets(client, options.leave_out)
+    before = (await client.mirrors.find(name)).details
     lines = []
     if options.to or given_flags(options):
-        lines += [f"changed the target of the mirror {name}", *await _change_target(client, options)]
+        lines += await _change_target(client, options)
+        if (await client.mirrors.find(name)).details.edition != before.edition:  # else the disk is another mirror's
+            lines.insert(0, f"changed the target of the mirror {name}")
     else:
         await accept(client, options)
     lines += [f"{name} stays unencrypted, and the status shows no problem for that"] * (not options.encrypt)
@@ -144,6 +149,9 @@ async def change(client: Client, options: argparse.Namespace) -> int:
         await client.mirrors.copy_now(name)
 
     details = (await client.mirrors.find(name)).details
+    if (details.target, details.left_out) != (before.target, before.left_out):
+        others = turns.others_at(await client.mirrors.records(), name, details.target)
+        lines += [f"The other disk is not changed. For that, give the same flags to {each}." for each in others]
     if options.now:
         when = " once its disk is mounted" if details.disk is RemovableState.ABSENT else ""
         lines.append(f"{name} copies what is waiting{when}; `dfs mirror list` says `current` when it is done")

@@ -175,7 +175,7 @@ class MirrorRecords:
 
     async def list(self) -> builtins.list[MirrorStatus]:
         """The mirrors of the folders that this user may list, by name."""
-        return [status_of(each) for each in (await self._context.ask(m.ListMirrors(), m.MirrorList)).mirrors]
+        return [status_of(each) for each in await self.records()]
 
     async def remove(self, name: str) -> None:
         """Remove a mirror and its snapshots.  The files at its target stay.  Raises FileNotFound."""
@@ -199,9 +199,20 @@ class MirrorRecords:
         folder = None if bucket is None else under(bucket)
         return (await self._change(m.ConfirmDeletes, name, always, count or 0, folder)).report.held_deletes
 
+    async def records(self) -> tuple[m.MirrorLag, ...]:
+        """For `dfs mirror run`: the records of the mirrors that this user may see."""
+        return (await self._context.ask(m.ListMirrors(), m.MirrorList)).mirrors
+
+    async def add_disk(self, name: str, like: str, target: m.MirrorTarget) -> None:
+        """For `dfs mirror run`: add a mirror for a disk that takes turns with that of the mirror ``like``."""
+        accepts_plain = (await self.find(like)).details.accepts_plain
+        await self._change(m.AddMirrorDisk, name, like, target)
+        if accepts_plain:
+            await self.accept(name, plain=True)
+
     async def find(self, name: str) -> m.MirrorLag:
         """For `dfs mirror run`: the record of a mirror.  Raises FileNotFound."""
-        for each in (await self._context.ask(m.ListMirrors(), m.MirrorList)).mirrors:
+        for each in await self.records():
             if each.mirror.name == name:
                 return each
         raise FileNotFound(f"there is no mirror named {name!r} that you may see", "an admin runs `dfs mirror add`")

@@ -12,6 +12,7 @@ mirrors         ``fs.mirrors``
 calls           implements those of its calls that copy
 stored_targets  those that test a target, and store it in the cluster
 key_text        the text of the file with the backup key
+turns           disks that take turns at one folder, each as a mirror of its own
 options         the options, and what the caller provides: a runtime, clients, an observer
 stored          runs a mirror to its stored target, and a test for the leader
 probe           tests a target before it is stored

@@ -21,6 +21,7 @@ from dfs.client.backup.target.catalog import path_of, title_of
 from dfs.client.backup.target.descent import check_descent
 from dfs.client.backup.target.keys import with_key_of
 from dfs.client.backup.target.locations import Location, comparison, open_location
+from dfs.client.backup.target.removable import check_turn
 from dfs.client.backup.target.state import STATE, State
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, HistoryGone
@@ -123,6 +124,7 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
         async with open_location(await with_key_of(setup, client, name), target) as location:
             cluster, title = await check_apart(client, mirror, location, setup.observer)
+            await check_turn(location, client, name)
             if (state := await location.load()) is None:
                 raise FileNotFound(f"no mirror has written to {location.title}", "check the target")
             check_owner(state, cluster, mirror, location)

@@ -17,6 +17,7 @@ from dfs.client.backup.target.census import is_file
 from dfs.client.backup.target.descent import check_descent
 from dfs.client.backup.target.keys import with_key_of
 from dfs.client.backup.target.locations import Location, open_location, stored_entry
+from dfs.client.backup.target.removable import check_turn
 from dfs.client.backup.target.state import OWN_FILES, State
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, HistoryGone
@@ -73,6 +74,7 @@ async def _own_state(setup: Setup, client: BaseClient, mirror: Mirror, top: Loca
     if mirror.doubted == RESTORED:
         raise CommandFailed((refusal := waiting(mirror.name)).message, refusal.hint)
     cluster, _ = await check_apart(client, mirror, top, setup.observer)
+    await check_turn(top, client, mirror.name)
     if (state := await top.load()) is None:
         raise FileNotFound(f"no mirror has written to {top.title}", "check the target")
     check_owner(state, cluster, mirror, top)

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from attrs import evolve, field, frozen
 
 from dfs.client.admin.mirror_records import ALARM_AFTER, MirrorRecords, stays_encrypted, top_folders
+from dfs.client.backup import turns
 from dfs.client.folders import under
 from dfs.client.names import check_name
 from dfs.client.past.history import milliseconds
@@ -150,6 +151,18 @@ def _who_copies(name: str, machine: str) -> str:
     return f"This cluster has no `dfs serve`, so nothing is copied until you keep `dfs mirror run {name}` running."
 
 
+def _check_history(target: m.MirrorTarget, history: bool) -> None:
+    if target.is_folder and not history:
+        raise BadRequest("a folder always keeps history", "leave --no-history out; --keep sets for how long")
+
+
+def _added_disk(name: str, like: str) -> tuple[str, ...]:
+    return (
+        f"This disk is now the mirror {name}, with the settings and the backup key of {like}. The disks take turns.",
+        f"If this disk replaces the other one for good, run `dfs mirror remove {like}`.",
+    )
+
+
 class MirrorTargets(MirrorRecords):
     """The calls of ``fs.mirrors`` that test, store and change a target."""
 
@@ -276,8 +289,8 @@ class MirrorTargets(MirrorRecords):
         :param target: without a ``secret_key``, the stored one stays, if the service and the access key do.
         :param take_over, history: as for :meth:`set_up`.
         :param encrypt: a mirror that is not encrypted cannot become so, and needs False for a new place.
-        :param new_disk: prepare the disk that is mounted at the mirror's folder now.  Otherwise that folder is neither
-            tested nor touched, so its disk may be away.
+        :param new_disk: prepare the disk that is mounted at the mirror's folder now.  A further disk gets a mirror of
+            its own, such as ``usb-2``.  Otherwise that folder is neither tested nor touched, so its disk may be away.
         """
         found = await self.find(name)
         stored, secrets = stored_form(target)
@@ -295,6 +308,12 @@ class MirrorTargets(MirrorRecords):
                     await self._store_untested(found, stored, former)
                     await self._accept_for_new_target(name, encrypt, history)
                     return (_keeps(stored),)
+                _check_history(stored, history)
+                has_settings = stored != evolve(former, former_owner="")
+                messages = await self._use_disk(found.mirror, stored, take_over, has_settings)
+                for each in (name, *turns.others_at(await self.records(), name, stored)):
+                    await self._accept_for_new_target(each, encrypt, history)
+                return messages
         stored, test = await self._prepare(
             name, found.mirror.folder, stored, secrets, take_over, is_new=False, history=history
         )
@@ -303,6 +322,38 @@ class MirrorTargets(MirrorRecords):
         await self._change(m.ConfigureMirror, name, None, stored, secrets, test.machine, (), ())
         await self._accept_for_new_target(name, encrypt, history)
         return *test.messages, _who_copies(name, test.machine)
+
+    async def _use_disk(
+        self, mirror: m.Mirror, target: m.MirrorTarget, take_over: bool, has_settings: bool
+    ) -> tuple[str, ...]:
+        """Store a mirror's folder again, for the disk that is mounted there now.  Any disk but the mirror's own gets a
+        mirror of its own, unless it has one.
+
+        :param has_settings: the target has other settings than the stored one.
+        """
+        machine, verdict = await self._test(mirror.name, target, m.TargetSecrets(), prepares=True)
+        messages = _described(target, machine, verdict).messages
+        mirrors = await self.records()
+        name = turns.mirror_of_disk(mirrors, target, verdict.folder_id)
+        if name not in ("", mirror.name):
+            if has_settings or take_over:
+                hint = f"give these flags to `dfs mirror change {name}`"
+                raise FileExists(f"the disk at {target.address} belongs to the mirror {name}", hint)
+            return (f"This disk belongs to the mirror {name} already. It needs no command to take its turn.",)
+
+        cluster, _, holder = verdict.owner.partition(" ")
+        is_related = cluster == await self._cluster_id() and turns.stem_of(holder) == turns.stem_of(mirror.name)
+        is_removed = all(each.mirror.name != holder for each in mirrors)
+        if not name and is_related and (holder == mirror.name or is_removed):
+            name = holder  # its mark was made anew, or its mirror was removed to free space
+        name = name or turns.next_name(mirrors, mirror.name)
+
+        target = await self._as_tested(name, mirror.folder, target, machine, verdict, take_over)
+        if name == mirror.name:
+            await self._change(m.ConfigureMirror, name, None, target, m.TargetSecrets(), machine, (), ())
+            return *messages, _who_copies(name, machine)
+        await self.add_disk(name, mirror.name, target)
+        return *_added_disk(name, mirror.name), *messages, _who_copies(name, machine)
 
     async def copy_now(self, name: str) -> None:
         """Have `dfs serve` begin a round of this mirror within seconds, instead of after its pause.  It does not wait
@@ -344,20 +395,28 @@ class MirrorTargets(MirrorRecords):
         history: bool = True,
     ) -> tuple[m.MirrorTarget, TargetTest]:
         """Test a target for the mirror ``name`` of ``folder``, and complete it with what the test has found."""
-        if target.is_folder and not history:
-            raise BadRequest("a folder always keeps history", "leave --no-history out; --keep sets for how long")
+        _check_history(target, history)
         machine, verdict = await self._test("" if is_new else name, target, secrets, prepares=history)
-        test = _described(target, machine, verdict)
+        tested = await self._as_tested(name, folder, target, machine, verdict, take_over)
+        return tested, _described(target, machine, verdict)
 
-        cluster = (await self._context.ask(m.GetStatus(), m.Status)).cluster_id.hex()
+    async def _cluster_id(self) -> str:
+        return (await self._context.ask(m.GetStatus(), m.Status)).cluster_id.hex()
+
+    async def _as_tested(
+        self, name: str, folder: str, target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict, take_over: bool
+    ) -> m.MirrorTarget:
+        """Complete a target with what its test has found.  Raises FileExists if it holds another mirror's copy."""
+        cluster = await self._cluster_id()
         is_foreign = verdict.owner and (verdict.owner, verdict.owner_folder) != (f"{cluster} {name}", folder)
         if is_foreign:
             if not take_over:
                 whose = "this cluster" if verdict.owner.startswith(cluster) else "another cluster"
                 hint = "choose another target; or restore what you need from it first, and then give --take-over"
-                raise FileExists(f"{target.address} holds the copy of the mirror {test.holds} of {whose}", hint)
+                holder = verdict.owner.partition(" ")[2]
+                raise FileExists(f"{target.address} holds the copy of the mirror {holder} of {whose}", hint)
             target = evolve(target, former_owner=verdict.owner)
-        return evolve(target, machine=machine if target.is_folder else "", folder_id=verdict.folder_id), test
+        return evolve(target, machine=machine if target.is_folder else "", folder_id=verdict.folder_id)
 
     async def _test(
         self, name: str, target: m.MirrorTarget, secrets: m.TargetSecrets, prepares: bool

@@ -100,7 +100,8 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
         what = f"is more than {limit} behind" if mirror.position else f"has not finished its first round in {limit}"
         runner = f"`dfs serve` on {machine}" if (machine := found.details.machine) else "`dfs mirror run`"
         todo = f"check that {runner} is running, and see `dfs mirror list`"
-        todo = "plug its disk in and mount it" if disk is RemovableState.ABSENT else todo
+        if disk is RemovableState.ABSENT:
+            todo = f"plug its disk in and mount it, or run `dfs mirror remove {name}` if that disk is gone for good"
         return f"the mirror {name} {what}; {todo}; {HOLDS_SPACE}"
     if (test := found.details.test) and test.wrong:
         return f"a test of the mirror {name} has found missing or damaged files at its target"

@@ -13,12 +13,13 @@ from dfs.metaserver.database import Cached
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests.mirrors import check_new_mirror, check_runner
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables import mirror_turns, queries, schema
 from dfs.metaserver.tables.mirrors import stored_targets
 from dfs.metaserver.tables.quoting import quoted
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
@@ -54,6 +55,17 @@ class MirrorTargetRequests:
             request.machine,
             request.leave_out,
             request.include,
+        )
+        return await self._database.propose(command, m.Mirror)
+
+    async def add_disk(self, request: m.AddMirrorDisk, user: Principal) -> m.Mirror:
+        leader = self._leading()
+        await leader.feature_level.require(LEVEL_10)  # an older runner takes the other mirror's disk for an error
+        new, record = await self._database.read(mirror_turns.pattern_of, request.like, request.target)
+        await check_new_mirror(leader, new, user)
+        details = record.details
+        command = commands.ConfigureMirror(
+            request.operation, request.name, new, request.target, record.secrets, details.machine, details.left_out, ()
         )
         return await self._database.propose(command, m.Mirror)
 

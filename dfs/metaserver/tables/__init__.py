@@ -20,6 +20,7 @@
     trash         listing the trash, in three orders
     clock         how far the wall clock is believed: times of moments, ages, a clock that is plainly wrong
     mirrors       reading mirrors and their lag
+    mirror_turns  mirrors whose disks take turns at one folder
     unprotected   the buckets that have no finished backup
     subscriptions reading the rules of bucket notifications, and what waits for each target
     import_notes  reading what `dfs import` remembers

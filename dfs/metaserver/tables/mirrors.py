@@ -7,7 +7,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables import clock, queries, schema
+from dfs.metaserver.tables import clock, mirror_turns, queries, schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER, FolderRecord, TargetRecord, WholeRecord
 from dfs.protocol import messages as m
@@ -60,7 +60,7 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
         details = details_of(store, name)
         shown = _summed(store, mirror) if mirror.is_whole else mirror
         found.append(MirrorLag(shown, lag_ms(mirror), details, is_test_due(mirror, details.test)))
-    return found
+    return [mirror_turns.as_shown(each, found) for each in found]
 
 
 def details_of(store: IKeyValueStore, name: str) -> m.MirrorDetails:

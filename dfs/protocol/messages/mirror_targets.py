@@ -64,6 +64,10 @@ class MirrorTarget:
     def is_folder(self) -> bool:
         return self.address.startswith("/")
 
+    def takes_turns_with(self, other: MirrorTarget | None) -> bool:
+        """Whether another mirror's target is the same folder of the same machine, so that only one can be there."""
+        return other is not None and self.is_folder and (self.address, self.machine) == (other.address, other.machine)
+
 
 @record
 class TargetSecrets:
@@ -175,6 +179,18 @@ class ConfigureMirror:
     machine: TargetWord
     leave_out: LeftOut
     include: LeftOut
+
+
+@record
+class AddMirrorDisk:
+    """Add the mirror ``name`` for a further disk, which takes turns with that of the mirror ``like``.  It gets the
+    folder, the user, the alarm time, the keys and the left-out buckets of that one.
+    """
+
+    operation: Operation
+    name: MirrorName
+    like: MirrorName
+    target: MirrorTarget
 
 
 @record

@@ -145,10 +145,27 @@ class DirectoryService(Service):
         assert self._mark is not None
         return self._mark
 
+    def expect(self, mark: Mark) -> None:
+        """Use no other disk than the one with this mark.  Call it before the directory is read."""
+        self._mark = mark
+
+    async def present_mark(self) -> Mark:
+        """The mark of the disk that is there now.  Raises DiskAway if there is none.  It takes no lock, and the kernel
+        answers from its cache, so a disk that sleeps is not woken.
+        """
+
+        def read() -> Mark:
+            if not volume.is_marked(self._drives, self.url):
+                absence = self._absence()
+                raise Unplugged(absence.message, absence.hint)
+            with volume.holding(self._drives, self.url) as held:
+                return volume.read_mark(held, self.url, from_cache=True)
+
+        return await self.run(read)
+
     async def check_present(self) -> None:
-        """Raises DiskAway if the directory has gone.  It takes no lock, and the kernel answers without the disk."""
-        if not await self.run(volume.is_marked, self._drives, self.url):
-            raise await self.run(self._absence)
+        """Raises DiskAway if the directory has gone, or another disk has taken its place."""
+        await self.run(self._check_same, await self.present_mark())
 
     async def find_top(self) -> str:
         """Move ``url`` up to the top of the directory that it lies in, and return the rest of the path."""
@@ -222,8 +239,7 @@ class DirectoryService(Service):
         with ExitStack() as holding:
             held = holding.enter_context(volume.holding(self._drives, self.url))
             mark = volume.read_mark(held, self.url)
-            if self._mark is not None and self._mark.id not in (mark.id, ""):
-                raise Unavailable(f"{self.url} is on another disk than before", "run the same command again")
+            self._check_same(mark)
             self._mark = mark
             if self._writes:
                 if owner := self._drives.rightful_writer(f"{held.path}/{names.MARK}"):
@@ -241,6 +257,10 @@ class DirectoryService(Service):
         if not self._has_expired:
             self._expire()  # first, because a full disk never gets to the end of a round
         return store
+
+    def _check_same(self, mark: Mark) -> None:
+        if self._mark is not None and self._mark.id not in (mark.id, ""):
+            raise Unplugged(f"{self.url} is on another disk than before", "run the same command again")
 
     def _expire(self) -> None:
         assert self._session is not None and self._mark is not None

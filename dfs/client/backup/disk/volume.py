@@ -30,7 +30,7 @@ class DiskAway(Unavailable):
 
 
 class Unplugged(DiskAway):
-    """Nothing is mounted where the disk belongs.  That is no fault of a disk that is meant to be away."""
+    """The disk is not mounted where it belongs.  That is no fault of a disk that is meant to be away."""
 
 
 @frozen
@@ -53,10 +53,11 @@ def holding(drives: Drives, path: str) -> Iterator[Held]:
         held.release()
 
 
-def read_mark(held: Held, title: str) -> Mark:
-    """Read the mark from the disk itself, not from the cache.  Raises DiskError, CommandFailed."""
+def read_mark(held: Held, title: str, from_cache: bool = False) -> Mark:
+    """Read the mark, by default from the disk itself.  Raises DiskError, CommandFailed."""
     with closing(held.disk.open(f"{held.path}/{names.MARK}", writable=False)) as file:
-        file.distrust_cache()
+        if not from_cache:
+            file.distrust_cache()
         content = file.pread(MAX_MARK, 0)
     found = None
     with suppress(ValueError, RecursionError):

@@ -21,7 +21,7 @@ from dfs.client.backup.target import past, removable, safeguards
 from dfs.client.backup.target.catalog import owner_of
 from dfs.client.backup.target.descent import check_descent
 from dfs.client.backup.target.keys import with_key_of
-from dfs.client.backup.target.locations import FolderLocation, Location, open_location
+from dfs.client.backup.target.locations import FolderLocation, Location
 from dfs.client.backup.target.state import State, source_of
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
@@ -111,8 +111,9 @@ class Runner:
                     raise
                 self._observer.problem(error, "; ".join(filter(None, (error.hint, "the mirror keeps trying"))))
                 if isinstance(error, DiskAway):
-                    await removable.wait_for_disk(self._setup, self._options.target, MAX_REST)
+                    await removable.wait_for_disk(self._setup, self._options.target, error, MAX_REST)
                     self._pace.end_period()  # whoever has plugged it in waits for the round
+                    self._saved_settings = None  # the disk may lack anything, so it gets a round
                     self._backoff = 0.0 if isinstance(error, Unplugged) else self._backoff
             self._backoff = min(max(2 * self._backoff, 1.0), MAX_BACKOFF)
             await pause(self._reactor, self._backoff)
@@ -127,9 +128,8 @@ class Runner:
             setup = await with_key_of(self._setup, client, mirror.name)
             self._encrypts_since = mirror.added if setup.key else 0
             await self._prepare_directory(client, mirror)
-            async with open_location(setup, self._options.target, writes=True) as location:
+            async with removable.open_target(setup, client, mirror, self._options.target) as location:
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
-                await removable.check_disk(location, self._cluster, mirror.name)
                 await safeguards.check_history(client, self._options, location)
                 await removable.note_shared_disk(client, mirror.name, location)
                 self._takes_over = self._options.take_over or await self._may_take_over(client, location)
@@ -198,11 +198,11 @@ class Runner:
                     return result
                 if self._renews:  # the next round does the same work again
                     await self._disk.rest(client, mirror, location)
-                    await pause(self._reactor, min(2 * (self._reactor.seconds() - began), MAX_REST))
+                    await self._disk.pause(location, min(2 * (self._reactor.seconds() - began), MAX_REST))
             if self._is_test_due:
                 await self._test_if_due(client, location)
             await self._disk.rest(client, mirror, location)
-            await pause(self._reactor, self._options.poll_interval)
+            await self._disk.pause(location, self._options.poll_interval)
 
     async def _test_if_due(self, client: BaseClient, location: Location) -> None:
         """Run the weekly test if the cluster asks for it.  One that an outage has ended is tried again after a rest."""

@@ -43,7 +43,7 @@ from dfs.health.words import count
 from dfs.protocol.lineage import supersedes
 from dfs.protocol.messages import Mirror, MirrorBucket, MirrorBucketPage, MirrorStep
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
-from dfs.runtime.concurrency import after, cancel_all, pause
+from dfs.runtime.concurrency import after, cancel_all
 from dfs.runtime.errors import CommandFailed, UsageError
 from dfs.runtime.timeout import wait_at_most
 
@@ -89,7 +89,7 @@ class MirrorRunner(Runner):
                     await self._test_if_due(client, location)
                 if not self._running:
                     await self._disk.rest(client, whole, location)
-                await pause(self._reactor, self._options.poll_interval)
+                await self._disk.pause(location, self._options.poll_interval)
                 whole, _ = await self._find(client)
                 page = await client.mirrors.buckets(whole.name)
                 if await self._wants_round(client, whole, page):
@@ -177,6 +177,7 @@ class MirrorRunner(Runner):
         is_in_step = state is found and state.position >= page.saved and catalog.target_run == target_run
         has_work = not is_in_step or await self._has_work(client, whole, page)
         if not is_in_step:
+            self._stamps.clear()  # they may be those of another disk
             await self._report(client, whole, MirrorStep.DOUBT)
         elif not (owes_snapshot or self._is_reported_wrongly(whole) or has_work):
             return self._sums(whole, state.position_ms, False, began)

@@ -1,27 +1,46 @@
 """What a mirror does besides its rounds if the target is a folder of this machine, whose disk comes and goes.
 
-It prepares a new folder, warns of one that is a poor backup, and tells the cluster whether the disk is there and may be
-unplugged.  dfs.client.backup.disk stores the files.
+It prepares a new folder, warns of one that is a poor backup, leaves the disks of others alone, and tells the cluster
+whether its own disk is there and may be unplugged.  dfs.client.backup.disk stores the files.
 """
 
 from __future__ import annotations
 
 import posixpath
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 
+from attrs import evolve
+
+from dfs.client.backup import turns
 from dfs.client.backup.disk.drives import Drives
-from dfs.client.backup.disk.volume import DiskAway, holding, is_marked
-from dfs.client.backup.options import POLL_INTERVAL, Setup
-from dfs.client.backup.target.locations import Location, directory_of, directory_service
+from dfs.client.backup.disk.volume import DiskAway, Mark, Unplugged, holding, is_marked
+from dfs.client.backup.options import POLL_INTERVAL, Setup, is_directory
+from dfs.client.backup.target.catalog import owner_of
+from dfs.client.backup.target.descent import check_descent
+from dfs.client.backup.target.locations import Location, directory_of, directory_service, open_location
+from dfs.client.backup.target.state import OtherKey, StateEncrypted
 from dfs.client.base import BaseClient
-from dfs.client.errors import DFSError, PermissionDenied
+from dfs.client.errors import BadRequest, DFSError, PermissionDenied
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.file_systems import Durability, is_within, risk_of
 from dfs.protocol.errors import UnknownRequest, VersionMismatch
-from dfs.protocol.messages import DiskInfo, Mirror, RemovableState
+from dfs.protocol.messages import DiskInfo, Mirror, MirrorTarget, RemovableState
 from dfs.runtime.concurrency import pause
 from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import CommandFailed
+
+
+class OtherDisk(Unplugged):
+    """The disk with the mark ``folder_id`` is mounted in the place of the mirror's own."""
+
+    folder_id = ""
+
+
+def _other_disk(mark: Mark, message: str, name: str) -> OtherDisk:
+    error = OtherDisk(message, f"plug the disk of {name} in")
+    error.folder_id = mark.id
+    return error
 
 
 async def prepare(setup: Setup, client: BaseClient, path: str, is_trial: bool = False) -> tuple[bool, str]:
@@ -102,54 +121,114 @@ def _objection(drives: Drives, path: str, disks: list[DiskInfo]) -> str:
         if (risk := risk_of(mount)) and risk.durability is Durability.TRANSIENT:
             return f"{path} is on {risk.description}."
         if mount.point == "/":
-            return f"{path} is on the system's disk. If another disk belongs there, mount it and set the target again."
+            todo = "remove this mirror, mount that disk, and add the mirror again"
+            return f"{path} is on the system's disk. If another disk belongs there, {todo}."
     return ""
 
 
-async def check_disk(location: Location, cluster: str, name: str) -> None:
-    """Raises DiskAway unless the disk of a stored folder is the one that was prepared, or has the copy of the mirror
-    ``name``.  So several disks can take turns, and a foreign one is waited out.
+async def check_turn(location: Location, client: BaseClient, name: str) -> None:
+    """Raises OtherDisk if a location lies on the disk of a mirror that takes turns with the mirror ``name``."""
+    target = (await client.mirrors.find(name)).details.target
+    service = directory_of(location)
+    if target is None or service is None or service.url != target.address:
+        return
+    mark = await service.present_mark()
+    holder = turns.mirror_of_disk(await client.mirrors.records(), target, mark.id)
+    if holder not in ("", name):
+        raise _other_disk(mark, f"{target.address} has the disk of the mirror {holder}", name)
+
+
+async def _check_disk(location: Location, client: BaseClient, mirror: Mirror, mark: Mark) -> None:
+    """Raises DiskAway unless the disk at a stored folder is the one that was prepared, or has this mirror's copy.
 
     A folder that was prepared before its disk was mounted leaves a copy in the mount point.  That one gets no turn.
     """
     stored = location.setup.stored
-    if stored is None or (service := directory_of(location)) is None:
-        return
+    service = directory_of(location)
+    assert stored is not None and service is not None
     drives = location.setup.drives
     path = service.url
     in_mount_point = DiskAway(f"{path} is on the system's disk now; mount the backup's disk there")
     if await service.run(drives.lacks_its_disk, path):
         raise in_mount_point
-    if (await service.mark()).id == stored.folder_id:
+    if mark.id == stored.folder_id:
         return
 
+    await check_turn(location, client, mirror.name)
     if (await service.run(drives.mount_of, path)).point == "/":
         raise in_mount_point
-    state = await location.load()
-    if state is None or (state.cluster, state.name) != (cluster, name):
-        raise DiskAway(f"{path} is on a disk that does not have this backup", "plug the right one in")
+    state = None
+    with suppress(OtherKey, StateEncrypted):
+        state = await location.load()
+    cluster = (await client.status()).cluster_id.hex()
+    if state is None or (state.cluster, state.name) != (cluster, mirror.name):
+        raise _other_disk(mark, f"{path} is on a disk that does not have this backup", mirror.name)
+
+    # Up to 0.7.0, disks that took turns shared one mirror.  Only its record can end the deletes that it holds.
+    if mark.id and state.position < mirror.position and not mirror.report.held_deletes:
+        await check_descent(client, mirror.name, state)  # a take-over would skip this
+        await _split_off(client, mirror, evolve(stored, folder_id=mark.id, former_owner=owner_of(state)))
+        await check_turn(location, client, mirror.name)
 
 
-async def wait_for_disk(setup: Setup, path: str, seconds: float) -> None:
-    """Wait until a folder is back, or the seconds have passed.  Meanwhile the cluster is asked nothing."""
+async def _split_off(client: BaseClient, mirror: Mirror, target: MirrorTarget) -> None:
+    """Give a disk that shares this mirror with another a mirror of its own, which takes its copy over.  The disks go on
+    sharing while the cluster is being upgraded, or if it has as many mirrors as it may.
+    """
+    name = turns.next_name(await client.mirrors.records(), mirror.name)
+    with suppress(UnknownRequest, VersionMismatch, BadRequest):
+        await client.mirrors.add_disk(name, mirror.name, target)
+
+
+@asynccontextmanager
+async def _open_disk(setup: Setup, target: str, mark: Mark | None, writes: bool) -> AsyncIterator[Location]:
+    """Open a target.  If it is a folder, only the disk with this mark is used."""
+    async with open_location(setup, target, writes) as location:
+        if mark is not None and (service := directory_of(location)):
+            service.expect(mark)
+        yield location
+
+
+@asynccontextmanager
+async def open_target(setup: Setup, client: BaseClient, mirror: Mirror, target: str) -> AsyncIterator[Location]:
+    """Open a mirror's target for writing.  A disk is only read until it is known to be the mirror's.  Raises DiskAway
+    if it is not.
+    """
+    mark = None
+    if is_directory(target):
+        async with directory_service(setup, target) as service:
+            mark = await service.present_mark()
+        if setup.stored is not None:
+            async with _open_disk(setup, target, mark, writes=False) as location:
+                await _check_disk(location, client, mirror, mark)
+    async with _open_disk(setup, target, mark, writes=True) as location:
+        yield location
+
+
+async def wait_for_disk(setup: Setup, path: str, absence: DiskAway, seconds: float) -> None:
+    """Wait until a disk is mounted that may be the mirror's, or the seconds have passed.  Meanwhile the cluster is
+    asked nothing.
+    """
     reactor = setup.runtime.reactor
     end = reactor.seconds() + seconds
+    refused = absence.folder_id if isinstance(absence, OtherDisk) else None
     async with directory_service(setup, path) as service:
         while reactor.seconds() < end:
             with suppress(DFSError):
-                return await service.check_present()
+                if (await service.present_mark()).id != refused:
+                    return
             await pause(reactor, POLL_INTERVAL)
 
 
 class DiskNotes:
-    """Tells the cluster the state of the target's disk, when that changes.  For other targets it does nothing."""
+    """Watches the target's disk, and tells the cluster when its state changes.  For other targets it does nothing."""
 
-    def __init__(self, is_directory: bool) -> None:
-        self._is_directory = is_directory
+    def __init__(self, has_disk: bool) -> None:
+        self._has_disk = has_disk
         self._told = RemovableState.UNKNOWN
 
     async def _tell(self, client: BaseClient, mirror: Mirror, state: RemovableState) -> None:
-        if self._is_directory and state is not self._told:
+        if self._has_disk and state is not self._told:
             self._told = RemovableState.UNKNOWN  # if the answer is lost, either may hold
             with suppress(UnknownRequest, VersionMismatch):  # a cluster that is being upgraded keeps no such note
                 await client.mirrors.note(mirror, disk=state)
@@ -164,6 +243,16 @@ class DiskNotes:
             await service.let_go()
             await service.check_present()
             await self._tell(client, mirror, RemovableState.SAFE_TO_UNPLUG)
+
+    async def pause(self, location: Location, seconds: float) -> None:
+        """Wait between two looks for changes.  Raises DiskAway as soon as the disk has gone."""
+        reactor = location.setup.runtime.reactor
+        service = directory_of(location)
+        while service is not None and seconds > POLL_INTERVAL:
+            await pause(reactor, POLL_INTERVAL)
+            await service.check_present()
+            seconds -= POLL_INTERVAL
+        await pause(reactor, seconds)
 
     async def fail(self, client: BaseClient, mirror: Mirror, error: Exception) -> None:
         """Call this once the location is closed."""

@@ -229,7 +229,8 @@ class CommandTests(UsbCase):
 
         unknown_mount_point.patch()
         self.socket.plug_in(self.disk)
-        self.mirror("change m --to /mnt/usb/backup")
+        self.do(self.fs.mirrors.remove("m"))
+        self.do(self.fs.mirrors.set_up("m", target, folder="a", encrypt=False))
         self.mirror("run m --once")
         self.socket.pull()
         self.put("new")
@@ -268,9 +269,6 @@ class CommandTests(UsbCase):
 
         self.socket.plug_in(self.disk)
         self.mirror("run m --once")
-        self.socket.plug_in(self.socket.new_disk())
-        self.mirror("change m --to /mnt/usb")
-        self.mirror("run m --once")
         self.mirror("check m")
 
     @slow
@@ -281,7 +279,9 @@ class CommandTests(UsbCase):
         self.assertEqual(self.socket.holders, 0)
         self.socket.pull()
         self.put("new")
-        self.assertTrue(self.wait_for("absent").endswith("behind; the disk is not plugged in"))
+        self.assertRegex(
+            self.wait_for("absent"), r"behind; the disk is not plugged in, and was last updated on [\d-]+$"
+        )
         self.socket.plug_in(self.disk)
         self.wait_for("safe to unplug")
         self.assertEqual((self.status().state, self.on_disk("new")), ("current", b"new"))
@@ -294,9 +294,10 @@ class CommandTests(UsbCase):
         """The owner is told of a disk that hangs, and the round goes on when it answers."""
         self.round()
         self.put("new")
-        executor = self.host.threads.serial_executor("hanging")
-        executor.delay = HANG + 10
-        self.patch(self.host.threads, "serial_executor", lambda name: executor)
+        new = self.host.threads.serial_executor
+        hanging = [new("hanging")]
+        hanging[0].delay = HANG + 10
+        self.patch(self.host.threads, "serial_executor", lambda name: hanging.pop() if hanging else new(name))
         self.round()
         self.assertIn("has not answered", self.errors.getvalue())
 
