@@ -390,8 +390,8 @@ class BaseClient:
         properties: Properties | None = None,
         lock: Lock | None = None,
     ) -> FileInfo:
-        """Make one file from up to 10,000 files or ranges, in this order.  Only a range from another bucket is read
-        and stored again.  Deleting a source later does not affect the new file.
+        """Make one file from up to 10,000 files or ranges, in this order.  Only a range from another bucket may be
+        stored again.  Deleting a source later does not affect the new file.
 
         :param replace: a file that has the name ``target`` is replaced in the same step.
         :param if_version: replace it only while it is the file of this id.

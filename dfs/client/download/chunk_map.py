@@ -114,9 +114,7 @@ class ChunkMap:
         """Find the chunk that holds the byte at ``offset``.  Returns its extent, and the range of the chunk up to
         ``end``.
         """
-        if not _covers(self._extents, offset):
-            self._extents = await self._list_extents(offset)
-        extent = self._extents[bisect_right(self._extents, offset, key=lambda each: each.start) - 1]
+        extent = await self._extent_at(offset)
         content = extent.content
         shown_by = ShownBy(self.info.file_id, extent.start) if is_composed(self.info) else None
         index, within = divmod(extent.offset + offset - extent.start, content.chunk_size)
@@ -127,6 +125,21 @@ class ChunkMap:
                 chunks = await self._list_chunks(content.file_id, index, shown_by)
         length = min(min(end, extent.start + extent.length) - offset, chunks[index].length - within)
         return extent, ChunkRange(self.info.name, content.file_id, chunks[index], within, length, shown_by)
+
+    async def cuts_content(self, offset: int, end: int) -> bool:
+        """Whether a range of the file includes some bytes of a content, but not all."""
+        while offset < end:
+            extent = await self._extent_at(offset)
+            length = min(end, extent.start + extent.length) - offset
+            if length < extent.content.size:
+                return True
+            offset += length
+        return False
+
+    async def _extent_at(self, offset: int) -> Extent:
+        if not _covers(self._extents, offset):
+            self._extents = await self._list_extents(offset)
+        return self._extents[bisect_right(self._extents, offset, key=lambda each: each.start) - 1]
 
     async def _list_extents(self, offset: int) -> Sequence[Extent]:
         with suppress(FileNotFound):

@@ -13,12 +13,12 @@ Any client may send parts.  An upload that gets none for ``DFS_UPLOAD_TTL`` is a
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 
 from attrs import evolve
 
-from dfs.client.download.chunk_map import find_file
+from dfs.client.download.chunk_map import ChunkMap, find_file
 from dfs.client.names import check_name
 from dfs.client.parts.recipes import RecipeQueue
 from dfs.client.progress import Observer
@@ -126,10 +126,18 @@ class Multipart:
         return Part(number, result.file_id, result.size, now_ms, None)  # it was replaced or used up just now
 
     async def copy_part(
-        self, upload: MultipartUpload, number: int, source: Source, properties: Properties | None = None
+        self,
+        upload: MultipartUpload,
+        number: int,
+        source: Source,
+        properties: Properties | None = None,
+        *,
+        store: Callable[[AsyncIterator[bytes], int], Awaitable[Part]] | None = None,
     ) -> Part:
         """Make a part from a stored file, or from a range of it.  The part keeps these bytes, whatever happens to the
-        file.  A range of a file in another bucket is read and stored anew.
+        file.  A range from another bucket is read and stored anew, unless it consists of whole parts of its file.
+
+        :param store: for gateways: stores the part in that case.  It gets the bytes and their length.
         """
         part = _part(upload, number)
         if _may_be_excerpt(source, upload.name):
@@ -137,8 +145,11 @@ class Multipart:
                 end = file.size if source.length is None else source.offset + source.length
                 if end > file.size or source.offset > file.size:
                     raise BadRequest(f"{source.name!r} has {file.size} bytes, not {max(end, source.offset)}")
-                if 0 < end - source.offset < file.size:
+                chunks = ChunkMap(self._context, file.info)
+                if end - source.offset < file.size and await chunks.cuts_content(source.offset, end):
                     pieces = _pieces(file, source.offset, end)
+                    if store is not None:
+                        return await store(pieces, end - source.offset)
                     return await self.upload_part(upload, number, pieces, properties, chunk_size=CHUNK_SIZE)
                 source = evolve(source, version=file.info.file_id)  # a longer file may get the name meanwhile
 
@@ -295,8 +306,8 @@ class Multipart:
 def _may_be_excerpt(source: Source, target: str) -> bool:
     """Whether this is a range that goes to another bucket.
 
-    Such bytes are not shared.  Whoever may read a range may read its chunks in full, and the target's readers may have
-    no right to the rest.
+    Whoever may read some bytes of a content gets a grant for all its chunks, and the target's readers may have no right
+    to the rest.  So such a range shares only whole contents.
     """
     is_range = source.offset > 0 or source.length is not None
     return is_range and top_folder(source.name) != top_folder(target)

@@ -5,10 +5,12 @@ import json
 from attrs import evolve
 
 from dfs.client.s3_formats.s3_metadata import tags_of
+from dfs.gateway.memory import Share
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX
 from dfs.gateway.test.test_rights import ANN, RightsCase
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
+from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.messages import Source
 from dfs.protocol.values import Properties
 
@@ -79,6 +81,17 @@ class ExcerptTests(RightsCase):
         """The length of the chunks that a reader of this file may fetch."""
         return sum(chunk.length for chunk in self.do(self.fs.chunks(self.do(self.fs.stat(name)))))
 
+    def chunk_ids(self, name):
+        return [chunk.chunk_id for chunk in self.do(self.fs.chunks(self.do(self.fs.stat(name))))]
+
+    def copy_range(self, source, first, last):
+        """Make open/a from a range of an object in the other bucket, by UploadPartCopy."""
+        target = {"Bucket": "open", "Key": "a"}
+        upload = target | {"UploadId": self.s3.create_multipart_upload(**target)["UploadId"]}
+        copied = {"CopySource": BOX | source, "CopySourceRange": f"bytes={first}-{last}"}
+        etag = self.s3.upload_part_copy(**upload, **copied, PartNumber=1)["CopyPartResult"]["ETag"]
+        self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+
     def test_compose(self):
         """Only a range that leaves its bucket gets a chunk of its own."""
         for name, length in ("open/a", len(EXCERPT)), ("box/b", len(WHOLE)):
@@ -107,10 +120,34 @@ class ExcerptTests(RightsCase):
         self.s3.put_bucket_versioning(**BOX, VersioningConfiguration={"Status": "Enabled"})
         version_id = self.s3.put_object(**BOX, Key="v", Body=WHOLE)["VersionId"]
         self.s3.put_object(**BOX, Key="v", Body=bytes(100))
-        target = {"Bucket": "open", "Key": "a"}
-        upload = target | {"UploadId": self.s3.create_multipart_upload(**target)["UploadId"]}
-        source = BOX | {"Key": "v", "VersionId": version_id}
-        part = self.s3.upload_part_copy(**upload, PartNumber=1, CopySource=source, CopySourceRange="bytes=7-17")
-        parts = [{"PartNumber": 1, "ETag": part["CopyPartResult"]["ETag"]}]
-        self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        self.copy_range({"Key": "v", "VersionId": version_id}, 7, 17)
         self.assertEqual((self.do(self.fs.read("open/a")), self.stored_bytes("open/a")), (EXCERPT, len(EXCERPT)))
+
+    def test_whole_parts(self):
+        """A range of whole parts shares their chunks, also those of a former version.  One that cuts a part gets its
+        own.
+        """
+        self.s3.put_bucket_versioning(**BOX, VersioningConfiguration={"Status": "Enabled"})
+        upload = self.do(self.fs.multipart.begin("box/v"))
+        parts = [self.do(self.fs.multipart.upload_part(upload, number, WHOLE)) for number in (1, 2, 3, 4)]
+        self.do(self.fs.multipart.complete(upload, parts))
+        source = {"Key": "v", "VersionId": self.s3.head_object(**BOX, Key="v")["VersionId"]}
+        original = self.chunk_ids("box/v")
+        self.s3.put_object(**BOX, Key="v", Body=bytes(100))
+
+        size = len(WHOLE)
+        for start, end, shared in (size, 3 * size, original[1:3]), (size + 1, 3 * size, []), (size, 3 * size - 1, []):
+            self.copy_range(source, start, end - 1)
+            self.assertEqual(self.do(self.fs.read("open/a")), (4 * WHOLE)[start:end])
+            self.assertEqual([each for each in self.chunk_ids("open/a") if each in original], shared)
+
+    def test_memory(self):
+        """The bytes of a long range count against the gateway's memory."""
+        content = WHOLE * (MAX_MEDIUM // len(WHOLE) + 2)
+        self.do(self.fs.upload(content, "box/long"))
+        held = []
+        hold_body = Share.hold_body
+        self.patch(Share, "hold_body", lambda *given, **named: held.append(given[1]) or hold_body(*given, **named))
+        self.copy_range({"Key": "long"}, 1, len(content) - 1)
+        self.assertGreater(max(held, default=0), MAX_MEDIUM // 2)
+        self.assertEqual(self.do(self.fs.read("open/a")), content[1:])
