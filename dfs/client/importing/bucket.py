@@ -9,7 +9,7 @@ from typing import Any
 
 from attrs import evolve
 
-from dfs.client.errors import ClusterFull, DFSError, FileExists, PermissionDenied, PreconditionFailed, Unavailable
+from dfs.client.errors import ClusterFull, DFSError, FileExists, PermissionDenied, Unavailable
 from dfs.client.importing import settings
 from dfs.client.importing.abandon import MAX_NOTED_URL
 from dfs.client.importing.eraser import Eraser
@@ -21,7 +21,7 @@ from dfs.client.importing.proxies import NAME_THE_PROXY, asks_for_address
 from dfs.client.importing.record import ImportRecord
 from dfs.client.importing.settings import Setting
 from dfs.client.importing.source import SourceBucket
-from dfs.client.importing.versions import Totals, VersionImport
+from dfs.client.importing.versions import Totals, VersionImport, stays_encrypted
 from dfs.client.names import is_bucket_name
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync.exposure import Exposure
@@ -62,8 +62,9 @@ class BucketImport:
         self._wanted: list[tuple[Setting[Any], Any]] = []
         self._surveyed = self._record  # as it was when this run began
         self._identity = _digest((deployment, made_ms))
+        self._new_policy: tuple[settings.PolicySetting, table.Granted] | None = None  # with a Deny, set by this run
         self._mode: Versioning | None = None  # at the source, or before its move
-        self._exists = self._follows = False
+        self._exists = self._follows = self._may_decrypt = False
         self.scheme = Scheme.copies(1)
         self.totals = Totals()
         self.erased = 0
@@ -118,17 +119,17 @@ class BucketImport:
         self._report_steps()
 
     async def _check_encryption(self) -> None:
-        """Refuse a bucket that MinIO encrypts, if dfs may store it readable.  Other services are not asked, because
-        Amazon encrypts every bucket whether its owner wants that or not.
+        """Decide whether what the source encrypts may be stored.  If not, refuse a bucket that is encrypted by default.
+
+        Only MinIO counts, because Amazon encrypts every object whether its owner wants that or not.
         """
         bucket = self._route.bucket
-        if self._options.decrypt or not bucket.service.is_minio:
+        is_free = self._options.decrypt or not bucket.service.is_minio
+        self._may_decrypt = is_free or (await self._client.users.whoami()).at_rest
+        if self._may_decrypt:
             return
-        is_encrypted = table.ENCRYPTION.title in [title async for title in bucket.settings([table.ENCRYPTION])]
-        if is_encrypted and not (await self._client.users.whoami()).at_rest:
-            message = "MinIO encrypts it, and this cluster does not promise encrypted disks"
-            hint = "give dfs a disk key and run `dfs protect --at-rest`, or add --decrypt to store it unencrypted"
-            raise PreconditionFailed(message, hint)
+        if table.ENCRYPTION.title in [title async for title in bucket.settings([table.ENCRYPTION])]:
+            raise stays_encrypted()
 
     def _report_steps(self) -> None:
         found = self.totals
@@ -187,6 +188,7 @@ class BucketImport:
             await (await self._pass()).copy(advance, self._may_delete)
 
         await self._make_settings(lambda setting: setting.is_late and setting.name not in known)
+        await self._bind_denials()
         if (unverified := self._route.counts["unverified"]) and not self._is_read_twice:
             message = f"only the length of {count(unverified, 'version')} of {self.name} was checked, not an MD5"
             self._observer.warn(message, "--checksum reads both sides again and compares them")
@@ -273,7 +275,8 @@ class BucketImport:
             self._options.move,
             (self._at_source(table.LIFECYCLE) or ()) if self._options.move else (),
         )
-        return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held), self.scheme)
+        has_past = bool(past.trashed or past.held)
+        return VersionImport(source, self._route, planner, self._observer, has_past, self.scheme, self._may_decrypt)
 
     # ---- settings
 
@@ -370,11 +373,25 @@ class BucketImport:
                 self._check_may_set(setting, present, last)
             if not options.dry_run:
                 await setting.set(wanted)
+                if isinstance(setting, settings.PolicySetting) and table.policy_of(wanted).denials:
+                    self._new_policy = setting, wanted
             self._report_setting(setting, wanted)
 
         if not options.dry_run:
             record = evolve(self._record, settings={**self._record.settings, setting.name: _digest(wanted)})
             await self._store_record(record)
+
+    async def _bind_denials(self) -> None:
+        """Put the Deny of a policy that this run has set into force, or say that it holds for no key.  This comes last,
+        because a Deny holds for the import too.
+        """
+        if self._new_policy is None:
+            return
+        setting, wanted = self._new_policy
+        if not await setting.bind_denials(wanted):
+            labels = ", ".join(dict.fromkeys(each.label for each in table.policy_of(wanted).denials if each.label))
+            denial = f"the Deny of {labels}" if labels else "its Deny"
+            self._observer.report(f"{self.name}, {setting.name}: {denial} limits only what is public, and no key")
 
     def _check_may_set(self, setting: Setting[Any], present: Any, last_imported: str) -> None:
         """Raises FileExists if the owner has changed the setting in dfs, or it would harm names that only dfs has."""

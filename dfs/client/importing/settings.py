@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Generic, TypeVar
 from xml.etree.ElementTree import Element
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client import event_rules
 from dfs.client.base import BaseClient
@@ -21,6 +21,7 @@ from dfs.client.errors import BadRequest, FileNotFound
 from dfs.client.expiry import with_ids
 from dfs.client.iam.public import BLOCKS, nearest_public
 from dfs.client.importing.listing import MODES, BadAnswer, parse_xml
+from dfs.client.importing.proxies import asks_for_address
 from dfs.client.s3_formats.cors import ELEMENTS, OPEN_CORS, CorsRule
 from dfs.client.s3_formats.lifecycle import DAY_MS, rule_from_xml
 from dfs.client.sync import bucket_settings as table
@@ -205,9 +206,21 @@ class PolicySetting(Setting[Granted]):
         rules = [show_rule(each) for each in value if isinstance(each, Rule)]
         if rules:
             return f"anyone has the rights {' '.join(rules)}"
-        denials = ", ".join(each.label for each in table.policy_of(value).denials)
-        limit = f"; as at MinIO, the Deny of {denials} limits only what is public, and no key" if denials else ""
-        return count(len(value), "statement") + limit
+        return count(len(value), "statement")
+
+    async def bind_denials(self, value: Granted) -> bool:
+        """Make the denials of the imported policy hold for every key, if they did so at the source and mean the same
+        here.  Returns whether they hold.
+
+        One that was widened, or that names the addresses from which Amazon saw its clients, would lock everybody out.
+        """
+        if not self.bucket.service.is_amazon:
+            return False
+        policy, omissions = nearest_public(await self._get({"policy": ""}), self.bucket.name)
+        if omissions or asks_for_address(policy.denials) or table.granted_by(policy) != value:
+            return False
+        await self.client.users.set_public_policy(self.folder, evolve(policy, binds_keys=True))
+        return True
 
 
 class BlockSetting(Setting[int]):

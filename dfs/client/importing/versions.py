@@ -15,6 +15,7 @@ from attrs import Factory, define, evolve, frozen
 from xxhash import xxh3_128
 
 from dfs.client.errors import (
+    BadRequest,
     ChunkUnreadable,
     ClusterFull,
     DFSError,
@@ -43,6 +44,8 @@ from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import CHECKSUM, NOTHING, NodeState, Provenance
 from dfs.runtime.concurrency import for_each
 from dfs.runtime.locks import Semaphore, locked
+
+ENCRYPTED = "x-amz-server-side-encryption"
 
 T = TypeVar("T")
 
@@ -168,6 +171,7 @@ class VersionImport:
 
     :param has_past: the folder keeps deleted files, which show what applications have deleted.
     :param scheme: that of its new files.
+    :param may_decrypt: an object that the source encrypts may be stored.
     """
 
     def __init__(
@@ -178,6 +182,7 @@ class VersionImport:
         observer: ImportObserver,
         has_past: bool,
         scheme: Scheme,
+        may_decrypt: bool,
     ) -> None:
         self._source = source
         self._route = route
@@ -188,6 +193,7 @@ class VersionImport:
         self._service = source.bucket.service
         self._has_past = has_past
         self._scheme = scheme
+        self._may_decrypt = may_decrypt
         self._large = Semaphore(route.options.at_once)
         self._totals = Totals()
 
@@ -417,6 +423,8 @@ class VersionImport:
         def arrival(download: Reader) -> Arrival:
             assert isinstance(download, Download)
             _check_listed(download, version)
+            if ENCRYPTED in download.headers and not self._may_decrypt:
+                raise stays_encrypted()
             downloads.append(download)
             properties = objects.to_properties(download.headers, download.tags, version.entry, is_verbatim=True)
             lock = TagsAndLock.parse((), download.headers).lock if self._source.has_locks else None
@@ -486,6 +494,13 @@ def _spare_pieces(chunk: ChunkInfo) -> int:
 def _check_listed(download: Reader, version: SourceVersion) -> None:
     if download.size != version.size or download.headers.get("etag", "").strip('"') != version.etag:
         raise Replaced("it was replaced during the run", "run the same command again")
+
+
+def stays_encrypted() -> DFSError:
+    """The refusal of a bucket or an object that MinIO encrypts."""
+    message = "MinIO encrypts it, and this cluster does not promise encrypted disks"
+    hint = "give dfs a disk key and run `dfs protect --at-rest`, or add --decrypt to store it unencrypted"
+    return BadRequest(message, hint)
 
 
 def _still_locked(what: str, error: Locked) -> DFSError:

@@ -145,7 +145,7 @@ class Service(ABC):
     client: Any
     url: str
     connection_errors: tuple[type[Exception], ...] = ()
-    is_dfs = is_directory = is_cloudflare = has_folders = refuses_tags = False
+    is_amazon = is_dfs = is_directory = is_cloudflare = has_folders = refuses_tags = False
 
     def __init__(self, reactor: Any, limits: RetryLimits, warn: Callable[[str], None]) -> None:
         self._reactor = reactor
@@ -247,6 +247,7 @@ class Service(ABC):
         server = answer["ResponseMetadata"]["HTTPHeaders"].get("server", "")
         host_id = str(answer["ResponseMetadata"].get("HostId", ""))
         self.is_dfs = bool(GATEWAY_ID.fullmatch(host_id))
+        self.is_amazon = server == "AmazonS3"
         self.is_cloudflare = server == "cloudflare"
         if server.startswith("MinIO"):
             self._note_minio()

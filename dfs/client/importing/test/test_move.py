@@ -1,6 +1,7 @@
 """A move from a fake MinIO into a simulated cluster."""
 
 import contextlib  # trial takes a name `suppress` in this module for its own
+import json
 from types import SimpleNamespace
 
 from attrs import evolve
@@ -108,6 +109,46 @@ class EncryptedBucketTests(MoveCase):
 
         self.bring(move=False, decrypt=True)
         self.assertEqual((self.observed.errors, self.stored()), ([], {"a": [b"private"]}))
+
+    def test_single_object(self):
+        """So does an object that is encrypted by itself.  A move leaves it at the source, and takes the others."""
+        get_object = self.minio.get_object
+
+        def encrypting(Key, **at):
+            answer = get_object(Key=Key, **at)
+            if Key == "a":
+                answer["ResponseMetadata"]["HTTPHeaders"]["x-amz-server-side-encryption"] = "AES256"
+            return answer
+
+        self.minio.get_object = encrypting
+        self.fill({"a": [b"private"], "b": [b"plain"]})
+        self.bring()
+        self.assertIn("MinIO encrypts it", self.observed.errors[0])
+        self.assertEqual((self.stored(), self.there()), ({"b": [b"plain"]}, {"a": [b"private"]}))
+
+        self.bring(decrypt=True)
+        self.assertEqual((self.observed.errors, self.stored()["a"], self.there()), ([], [b"private"], {}))
+
+
+class DenyTests(MoveCase):
+    def binds_keys(self, is_amazon, **changes):
+        """Import a bucket in which nobody writes, and return whether that holds for every key."""
+        denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::old/*"}
+        self.minio.documents["policy"] = json.dumps({"Version": "2012-10-17", "Statement": [denial | changes]})
+        self.minio.is_amazon = is_amazon
+        self.fill({"a": [b"x"]})
+        self.bring(move=False)
+        self.assertEqual((self.observed.errors, self.stored()), ([], {"a": [b"x"]}))
+        return self.do(self.fs.folders.info("old/")).settings.public.policy.binds_keys
+
+    def test_meaning_of_the_source(self):
+        """A Deny holds for every key only if it comes from Amazon, and means the same here."""
+        self.assertFalse(self.binds_keys(False, Action="s3:DeleteObject"))
+        self.assertFalse(self.binds_keys(True, Principal={"AWS": "arn:aws:iam::1:user/ann"}))
+        self.assertFalse(self.binds_keys(True, Condition={"NotIpAddress": {"aws:SourceIp": "192.0.2.1"}}))
+        self.assertTrue(self.binds_keys(True))
+        self.bring(move=False)
+        self.assertEqual(self.observed.errors, [])
 
 
 class MoveTests(MoveCase):
