@@ -6,18 +6,17 @@ alone, because their variables may differ.  A key has its mark in its ``origin``
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 
 from attrs import evolve, frozen
 
 from dfs.client.api import Client
 from dfs.client.errors import PreconditionFailed
-from dfs.protocol.messages import KeyInfo, NotifyTarget, Right
-from dfs.protocol.messages.imports import PUBLIC_NOTE, WEBHOOK_NOTE
+from dfs.protocol.messages import KeyInfo, NotifyTarget, Public, PublicPolicy, Right, Rule
+from dfs.protocol.messages.imports import ENVIRONMENT_MARK, PUBLIC_NOTE, WEBHOOK_NOTE
+from dfs.protocol.messages.public import PublicBlock
 from dfs.protocol.messages.users import ADMIN
-
-MARK = "environment of "  # and the name of a machine
 
 
 @frozen
@@ -34,10 +33,10 @@ class Marks:
 
     @property
     def own(self) -> str:
-        return MARK + self.machine
+        return ENVIRONMENT_MARK + self.machine
 
     def _may_take_back(self, mark: str) -> bool:
-        return mark.startswith(MARK) and mark.removeprefix(MARK) not in self.others
+        return mark.startswith(ENVIRONMENT_MARK) and mark.removeprefix(ENVIRONMENT_MARK) not in self.others
 
     async def keep_only_key(self, client: Client, access_key: str) -> None:
         """Mark this key of admin, and revoke those that earlier variables gave."""
@@ -76,9 +75,13 @@ class Marks:
                 await client.users.set_import_note(kind + name, "")
 
     async def _make_private(self, client: Client, bucket: str) -> None:
-        if await is_public(client, bucket):
-            await client.users.set_public(f"{bucket}/", 0)
-            self.log(f"the bucket {bucket} is private now, because DFS_BUCKETS no longer has {bucket}:public")
+        folder = f"{bucket}/"
+        public = (await client.folders.info(folder)).settings.public
+        if _opens(public.rules(folder), folder):
+            rest = _narrowed(public, folder)
+            await client.users.set_public_policy(folder, rest, acl=0)
+            state = "public only in parts" if Public(rest).rules(folder) else "private"
+            self.log(f"the bucket {bucket} is {state} now, because DFS_BUCKETS no longer has {bucket}:public")
 
     async def _remove_webhook(self, client: Client, name: str) -> None:
         """Remove a webhook, and first the rules that name it."""
@@ -93,4 +96,20 @@ class Marks:
 
 async def is_public(client: Client, bucket: str) -> bool:
     """Whether anyone may read the whole bucket."""
-    return any(rule.prefix == f"{bucket}/" and rule.rights & Right.READ for rule in await client.users.public())
+    return _opens(await client.users.public(), f"{bucket}/")
+
+
+def _opens(rules: Iterable[Rule], folder: str) -> bool:
+    return any(rule.prefix == folder and rule.rights & Right.READ for rule in rules)
+
+
+def _narrowed(public: Public, folder: str) -> PublicPolicy:
+    """A bucket's policy without what opens the whole bucket.  Its denials and its public prefixes stay."""
+    policy = public.policy
+    if public.block & PublicBlock.NEW_POLICIES:  # which would refuse all that is public
+        return PublicPolicy(statements=policy.denials, binds_keys=policy.binds_keys)
+
+    rules = tuple(rule for rule in policy.rules if rule.prefix != folder)
+    opened_by = {each: Public(PublicPolicy(statements=(each,))).rules(folder) for each in policy.statements}
+    statements = tuple(each for each, opened in opened_by.items() if all(rule.prefix != folder for rule in opened))
+    return PublicPolicy(rules, statements=statements, binds_keys=policy.binds_keys)

@@ -1,9 +1,10 @@
 """The first S3 key, as the environment gives it."""
 
+import json
 import os
 from datetime import UTC, datetime
 from pathlib import Path
-from types import MappingProxyType
+from types import MappingProxyType, SimpleNamespace
 
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
@@ -14,7 +15,11 @@ from dfs.cli.errors import UsageError
 from dfs.cli.first_key import FirstKey, from_environment
 from dfs.cli.parse import parse
 from dfs.client.api import connect
-from dfs.protocol.messages import EventRule, Right
+from dfs.client.backup.restore.users import UserRestore, lacking_keys
+from dfs.client.iam.public import exact_public
+from dfs.protocol.messages import ADMIN, EventRule, KeyInfo, KeyTerms, Right, SavedKey, UserTerms
+from dfs.protocol.messages.imports import ENVIRONMENT_MARK
+from dfs.protocol.security.backup_keys import SavedAccount, SavedUsers
 from dfs.protocol.security.logins import signing_key
 from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -94,6 +99,49 @@ class ChangedVariablesTests(SynchronousTestCase):
         self.assertEqual(self.start(self.SECOND), ({"by-hand", "owner"}, {"site/"}, {"own"}))
         self.assertEqual([rule.target for rule in self.do(self.fs.notify.rules("media/"))], ["own"])
         self.assertIn("minioadmin", self.lines[0])
+
+    @slow
+    def test_rest_of_policy(self):
+        """A bucket that loses :public keeps the public prefixes and the Deny that its owner has given it."""
+        self.start(self.FIRST)
+        self.do(self.fs.users.set_public("media/logos/", Right.READ))
+        self.assertEqual(self.start(self.SECOND)[1], {"media/logos/"})
+
+        self.start(self.FIRST)
+        statements = [
+            {"Effect": effect, "Principal": "*", "Action": action, "Resource": f"arn:aws:s3:::media/{names}"}
+            for effect, action, names in (
+                ("Allow", "s3:GetObject", "*"),
+                ("Allow", "s3:GetObject", "logos/*"),
+                ("Deny", "s3:DeleteObject", "*"),
+            )
+        ]
+        policy = exact_public(json.dumps({"Version": "2012-10-17", "Statement": statements}).encode(), "media")
+        self.do(self.fs.users.set_public_policy("media/", policy))
+        self.assertEqual(self.start(self.SECOND)[1], {"media/logos/"})
+        kept = self.do(self.fs.folders.info("media/")).settings.public.policy
+        self.assertEqual((kept.denials, kept.binds_keys), (policy.denials, True))
+
+    @slow
+    def test_restored_key(self):
+        """A restore leaves out the key that the next start would revoke, and says so.  It brings back the key of the
+        variables if the cluster has none.
+        """
+        info = KeyInfo(1 << 40, 0, 0, access_key="minioadmin", terms=KeyTerms(origin=f"{ENVIRONMENT_MARK}burnt"))
+        account = SavedAccount(ADMIN, UserTerms(), (SavedKey(info, bytes(32), b"minioadmin", None),))
+        saved = SavedUsers(accounts=(account,), groups=(), policies=(), providers=(), targets=())
+        warnings = []
+        restore = UserRestore(self.fs, saved, SimpleNamespace(warn=lambda message, hint: warnings.append(message)))
+        self.assertEqual(len(self.do(lacking_keys(self.fs, saved))), 1)
+
+        self.start(self.SECOND)
+        self.do(restore.bring_users())
+        self.assertEqual((self.start({})[0], self.do(lacking_keys(self.fs, saved))), ({"owner"}, []))
+        self.assertIn("minioadmin is not restored", *warnings)
+
+        self.do(self.fs.users.revoke("admin", *(key.number for key in self.do(self.fs.users.get("admin")).keys)))
+        self.do(restore.bring_users())
+        self.assertEqual(self.start({})[0], {"minioadmin"})
 
     @slow
     def test_other_machine(self):

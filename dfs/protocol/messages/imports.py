@@ -18,6 +18,8 @@ PUBLIC_NOTE = "environment public "
 WEBHOOK_NOTE = "environment webhook "
 """With the name of a bucket or of a webhook behind them, the subjects of the notes that the environment of `dfs serve`
 has made that public, or has added that (dfs.cli.environment_marks)."""
+ENVIRONMENT_MARK = "environment of "
+"""With the name of a machine behind it, the value of those notes, and the origin of a key that the environment gave."""
 
 NoteSubject = Annotated[str, Text(512)]
 

@@ -16,6 +16,7 @@ from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileExists, PermissionDenied, Unavailable
 from dfs.client.sync.observer import SyncObserver
 from dfs.protocol import messages as m
+from dfs.protocol.messages.imports import ENVIRONMENT_MARK
 from dfs.protocol.messages.permits import BUILT_IN
 from dfs.protocol.security.backup_keys import SavedAccount, SavedUsers
 from dfs.protocol.security.logins import access_key_id
@@ -56,14 +57,31 @@ async def has_users(client: BaseClient, copy_folder: str | None) -> bool:
 
 
 async def lacking_keys(client: BaseClient, saved: SavedUsers) -> list[tuple[str, m.SavedKey]]:
-    """The keys of a backup that the cluster does not have, each with its user's name."""
-    infos = [key for account in await client.users.list() for key in account.keys]
+    """The keys of a backup that a restore would add to the cluster, each with its user's name."""
+    infos = await _keys_here(client)
     numbers = {key.number for key in infos}
     access_keys = {key.access_key for key in infos if key.access_key}
     keys = ((account.user.name, key) for account in saved.accounts for key in account.keys)
     return [
-        (name, key) for name, key in keys if key.info.number not in numbers and key.info.access_key not in access_keys
+        (name, key)
+        for name, key in keys
+        if not (key.info.number in numbers or key.info.access_key in access_keys or _is_replaced(key, saved, infos))
     ]
+
+
+async def _keys_here(client: BaseClient) -> list[m.KeyInfo]:
+    return [key for account in await client.users.list() for key in account.keys]
+
+
+def _is_replaced(key: m.SavedKey, saved: SavedUsers, here: Sequence[m.KeyInfo]) -> bool:
+    """Whether the environment of `dfs serve` gave this key of a backup, and has given this cluster another one.  If it
+    were restored, it would work only until the next start.
+    """
+    if not key.info.terms.origin.startswith(ENVIRONMENT_MARK):
+        return False
+    former = {each.info.access_key for account in saved.accounts for each in account.keys}
+    given = {each.access_key for each in here if each.terms.origin.startswith(ENVIRONMENT_MARK)}
+    return bool(given - former) and key.info.access_key not in given
 
 
 async def lacking_rights(client: BaseClient, saved: SavedUsers) -> list[str]:
@@ -213,6 +231,11 @@ class UserRestore:
 
     async def _bring_key(self, account: SavedAccount, key: m.SavedKey) -> None:
         self._check_policies((key.info.terms.policy,))
+        if account.user == m.ADMIN and _is_replaced(key, self._saved, await _keys_here(self._client)):
+            message = f"admin's access key {key.info.access_key} is not restored, because `dfs serve` has another one"
+            self._observer.warn(message, "to change that, start `dfs serve` with the former one in its environment")
+            return
+
         try:
             await self._client.mirrors.restore_account(account.user, account.terms, key)
         except FileExists:
