@@ -165,10 +165,10 @@ class RuleTests(EventCase):
         self.assertEqual(json.loads(call("GET settings?folder=box/").content)["events"], [rule])
         call("POST remove-event-rule", {"folder": "box/", "confirmed": True, **rule})
         call("POST remove-notification", {"number": 3, "target": HOOK, "name": "new"})
-        self.do(self.fs.notify.add(f"http://me:SECRET@hook.test/a/{'SECRET' * 4}?token=SECRET"))
+        self.do(self.fs.notify.add("http://me:SECRET@hook.test/SECRET?token=SECRET"))
         self.do(self.fs.notify.add("curl -u me:SECRET hook.test", command=True))
         shown = json.loads(call("GET notifications").content)["targets"][2:]
-        self.assertEqual([each["target"] for each in shown], ["http://***@hook.test/a/***?***", "curl ..."])
+        self.assertEqual([each["target"] for each in shown], ["http://***@hook.test/***", "curl ..."])
         for each in reversed(shown):
             call("POST remove-notification", each)
         self.assertEqual(len(self.do(self.fs.notify.list()).deliveries), 2)

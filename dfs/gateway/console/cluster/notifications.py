@@ -13,18 +13,16 @@ from dfs.client.errors import PreconditionFailed
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.protocol.messages import Notifications, NotifyTarget
 
-TOKEN_IN_PATH = re.compile(r"(?<=[^/]/)[^/?]{20,}")  # as in the URLs of Slack, Discord and healthchecks.io
-
 
 def _shown(target: NotifyTarget) -> str:
-    """A target without what may be a password: the arguments of a command, or the login, the query and the long parts
-    of the path of a URL.
+    """A target without what may be a password: the arguments of a command, or the login, the path and the query of
+    a URL.  Even a short path can be one, such as a topic of ntfy.
     """
     if target.is_command:
         program = re.match(r"\s*([\w./-]+)(?:\s|$)", target.text)
         return target.text if program and not target.text[program.end() :] else f"{program[1] if program else ''} ..."
     without_login = re.sub(r"(?<=://)[^/?#]*@", "***@", target.text, count=1)
-    return TOKEN_IN_PATH.sub("***", re.sub(r"\?.*", "?***", without_login))
+    return re.sub(r"(://[^/?#]*[/?#]).+", r"\1***", without_login, count=1)
 
 
 def _document(found: Notifications) -> Document:

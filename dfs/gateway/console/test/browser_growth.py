@@ -115,9 +115,10 @@ class GrowthTests(BrowserCase):
         self.answer("URL of the webhook", "<u>ntfy.sh", "Add")
         self.sees("main", "'<u>ntfy.sh' is not the URL of a webhook")
         self.look("notifications-none")
-        for url in (good, bad):
+        shown = f"http://127.0.0.1:{hook.server_port}/***"
+        for place, url in enumerate((good, bad)):
             self.answer("URL of the webhook", url, "Add")
-            self.sees(".targets", url.replace("<u>a&amp;", "***"))
+            self.sees(f".targets li >> nth={place}", shown)
         self.press("Send a test")
         self.sees(".targets li >> nth=0", "The test was delivered.")
         self.sees(".targets li >> nth=1", "404")
@@ -129,7 +130,7 @@ class GrowthTests(BrowserCase):
         self.sees("h1", "Problems are reported to 1 target.")
         self.assertEqual([each["target"] for each in self.document("notify", "list")["targets"]], [good])
         self.answer("URL of the heartbeat", bad, "Start the heartbeat")
-        self.sees(".targets li >> nth=1", bad)
+        self.sees(".targets li >> nth=1", "A heartbeat")
         self.assertEqual(self.document("notify", "list")["targets"][1]["kind"], "heartbeat")
         self.look("notifications-heartbeat")
         self.page.locator(".targets li >> nth=1").get_by_role("button").click()
@@ -159,6 +160,6 @@ class GrowthTests(BrowserCase):
         self.press("Notifications", "link")
         self.sign_in_as("anna", "films/:all")
         self.sees("main", "ask an admin")
-        expect(self.page.locator("body")).not_to_contain_text("/good")
+        expect(self.page.locator("body")).not_to_contain_text(shown)
         expect(self.page.locator("nav")).not_to_contain_text("Notifications")
         self.look("notifications-user")
