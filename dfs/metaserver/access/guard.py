@@ -77,8 +77,8 @@ Handler = Callable[[Any, Principal], Awaitable[object]]
 @record
 class Caller:
     """The sender of a request.  ``key`` is None for a guest.  ``gateway`` is the gateway that asks on this caller's
-    behalf, if any.  A temporary key has a ``token``.  ``facts``, for policy conditions, is None if an older gateway
-    asks.
+    behalf, if any.  A temporary key has a ``token``.  ``facts``, for policy conditions, is None if the gateway
+    sends none.
     """
 
     key: int | None

@@ -91,7 +91,7 @@ def _actions(names: str) -> int:
 
 ALL_ACTIONS = sum(action.value for action in Action)
 STORED_ACTIONS = 2 * Action.STAT.value - 1
-"""Those that a Permit may have.  A member of 0.4.0 refuses others."""
+"""Those that a Permit may have.  The others follow from these."""
 PAST = _actions("HISTORY RESTORE STAT_PAST")
 ATTRIBUTES = _actions("GET_ATTRIBUTES GET_VERSION_ATTRIBUTES")
 ON_OBJECTS = (Action.LIST_VERSIONS.value - 1 - Action.LIST.value) | ATTRIBUTES | PAST | _actions("STAT SET_HOLD")
@@ -201,8 +201,8 @@ class NamedPolicy:
     """An IAM policy, stored under a name.  What is ``denied`` is refused, whichever rule or policy allows it.  ``text``
     is the IAM document that says the same, if there is one.
 
-    A policy that permits cannot express has ``statements``, and only those count.  Its permits are for older clients,
-    and allow less.
+    A policy that permits cannot express has ``statements``, and only those count.  Its permits are a summary by
+    prefix, which allows less.
     """
 
     name: PolicyName

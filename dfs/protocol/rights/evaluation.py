@@ -156,7 +156,7 @@ class Rules:
 class Principal:
     """The sender of a request, with the layers of policy that decide what it may do.
 
-    :ivar user: what ``whoami`` shows.  Its permits allow no more than the layers, and older gateways go by them.
+    :ivar user: what ``whoami`` shows.  Its permits allow no more than the layers.
     :ivar unique_name: the value of aws:username.
     """
 

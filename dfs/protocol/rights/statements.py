@@ -105,7 +105,7 @@ def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
     for each in policy.statements:
         full_label = ", ".join(filter(None, (label, each.label)))
         yield Statement(each.denies, each.actions, each.patterns, each.is_negated, each.conditions, full_label)
-    if policy.statements:  # its permits are only for older clients
+    if policy.statements:  # its permits are only a summary
         return
 
     is_made_of_rules = not (policy.text or policy.origin)
