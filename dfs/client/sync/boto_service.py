@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from email.utils import parsedate_to_datetime
+from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -87,10 +88,16 @@ BY_STATUS: dict[int, type[DFSError]] = {
     401: PermissionDenied,
     403: PermissionDenied,
     404: FileNotFound,
+    408: Garbled,
     429: ServiceFailed,
     501: Unsupported,
     507: Full,
 }
+REQUEST_ID = "x-amz-request-id"
+
+
+class ProxyAnswer(Unavailable):
+    """A proxy has answered in the place of the service, as Traefik does with 404 while the service restarts."""
 
 
 @frozen
@@ -174,9 +181,11 @@ class BotoService(Service):
         self.client.meta.events.register("before-call.s3.GetObject", _ask_for_resource)
         self.client.meta.events.register_first("choose-signer.s3.GetObject", _sign_unless_token)
         self.client.meta.events.register_last("request-created.s3", _accept_gzip)
-        self.client.meta.events.register("after-call.s3", self._note_time)
+        self.client.meta.events.register("after-call.s3", self._note_answer)
 
-    def _note_time(self, http_response: Any, **_: Any) -> None:
+    def _note_answer(self, http_response: Any, parsed: Mapping[str, Any], **_: Any) -> None:
+        if _may_be_from_proxy(parsed):
+            return
         self._has_answered = True
         self._has_warned = False
         with suppress(ValueError, OverflowError):  # without a time, nothing counts as old
@@ -195,12 +204,27 @@ class BotoService(Service):
             result: T = await self._threads.run(function, *arguments)
         return result
 
+    async def call(self, operation: str, **parameters: Any) -> Any:
+        if operation == "head_object":
+            return await self.request(self._head, parameters)
+        return await super().call(operation, **parameters)
+
+    def _head(self, parameters: Mapping[str, Any]) -> Any:
+        """Send a HeadObject.  Its errors have no code, so a GET must confirm one that has no request id.  It blocks."""
+        try:
+            return self.client.head_object(**parameters)
+        except boto.ClientError as error:
+            if _may_be_from_proxy(error.response):
+                self.client.get_object(**parameters)["Body"].close()
+            raise
+
     def status_of(self, error: Exception) -> int:
         return int(error.response["ResponseMetadata"]["HTTPStatusCode"]) if isinstance(error, boto.ClientError) else 0
 
     async def document(self, bucket: str, query: Mapping[str, str], limit: int, path: str = "") -> bytes:
         resource = _Resource(path and self.url.rstrip("/") + path, urlencode(query, quote_via=quote))
-        return await self.request(self._fetch, bucket, resource, limit, path or f"/{bucket}?{next(iter(query))}")
+        fetch = partial(self._fetch, bucket, resource, limit, path or f"/{bucket}?{next(iter(query))}")
+        return await self.request(partial(self._beside_s3, fetch, path) if path else fetch)
 
     async def metrics(self, path: str, limit: int) -> bytes:
         """GET a page of MinIO's metrics, which takes a token instead of a signature.  It may have ``limit`` bytes."""
@@ -214,7 +238,21 @@ class BotoService(Service):
                 headers["X-Amz-Security-Token"] = keys.token
             return self._fetch("minio", _Resource(self.url.rstrip("/") + path, "", headers), limit, path)
 
-        return await self.request(fetch)
+        return await self.request(self._beside_s3, fetch, path)
+
+    def _beside_s3(self, fetch: Callable[[], bytes], path: str) -> bytes:
+        """Fetch a path that is not S3's, and that a proxy may therefore hide for good.  It is missing if its plain 404
+        comes again after S3 has answered.  It blocks.
+        """
+        with suppress(ProxyAnswer), self._translated():
+            return fetch()
+        with suppress(PermissionDenied), self._translated():
+            self.client.list_buckets()
+        try:
+            with self._translated():
+                return fetch()
+        except ProxyAnswer as error:
+            raise FileNotFound(f"{self.url} does not serve {path}", "a proxy in front of it may hide that") from error
 
     def _fetch(self, bucket: str, resource: _Resource, limit: int, title: str) -> bytes:
         """Send a GetObject with another URL, because boto3 parses the answer of every other operation.  It blocks."""
@@ -242,6 +280,9 @@ class BotoService(Service):
         except boto.ClientError as error:
             found = error.response.get("Error", {})
             status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+            if _may_be_from_proxy(error.response):
+                message = f"{self.url} answered {error.operation_name} with a plain {status}, as a proxy does"
+                raise ProxyAnswer(message, "check the address, and that the S3 service behind it runs") from error
             code = found.get("Code") or str(status)
             kind = BY_STATUS.get(status, ServerError if status >= 500 else Refused)
             if "Quota" in code:  # it is full, whether it says so by 400 or by 403
@@ -264,6 +305,14 @@ class BotoService(Service):
         except PARSE_ERRORS as error:
             reason = " ".join(str(error).split())[:200]
             raise BadAnswer(f"{self.url} sent an answer that cannot be read: {reason}", "run this again") from error
+
+
+def _may_be_from_proxy(answer: Mapping[str, Any]) -> bool:
+    """Whether an answer is a 404 or a 408 with neither S3's error code nor a request id."""
+    status = answer["ResponseMetadata"]["HTTPStatusCode"]
+    has_code = answer.get("Error", {}).get("Code") not in (None, "", str(status))
+    has_id = REQUEST_ID in answer["ResponseMetadata"]["HTTPHeaders"]
+    return status in (404, 408) and not has_code and not has_id
 
 
 def _session_with(keys: ServiceKeys) -> Session:

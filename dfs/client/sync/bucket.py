@@ -140,6 +140,7 @@ class Service(ABC):
     :ivar has_folders: it may be MinIO, which keeps its objects in the folders of a file system.
     :ivar is_cloudflare: it may be R2, where the ETags of uploads in parts prove nothing, and names that are equal in
         Unicode's form NFC are one object.
+    :ivar whole_line: is there once the service has ended an upload that took too long.  Each long file then takes it.
     """
 
     client: Any
@@ -156,6 +157,7 @@ class Service(ABC):
         self.is_minio = self.allows_any_origin = False
         self._buckets: dict[str, int | None] | None = None
         self._asking = Lock()
+        self.whole_line: Lock | None = None
         self._spacing = WriteSpacing(reactor)
 
     @abstractmethod

@@ -39,6 +39,7 @@ from dfs.client.sync.route import MAX_SMALL_FILE, READ_LENGTH, FlatRoute
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.security.mirror_keys import SEED_LENGTH
 from dfs.runtime.concurrency import gather
+from dfs.runtime.locks import Lock, locked
 
 T = TypeVar("T")
 
@@ -88,8 +89,10 @@ class Sender:
             await self.bucket.service.check_room(file.size)
             await self._send_whole(path, await self._body(file, self._new_seed()))
             advance(file.size)
-        else:
+        elif (line := self.bucket.service.whole_line) is None:
             await self._send_parts(path, file, advance)
+        else:
+            await locked(line, partial(self._send_alone, path, file, advance))
 
     def _new_seed(self) -> str:
         return self.route.runtime.entropy(SEED_LENGTH).hex() if self.encryption else ""
@@ -168,6 +171,21 @@ class Sender:
     async def _source(self) -> str:
         return f"{(await self.route.client.status()).cluster_id.hex()}:{self.route.prefix}"
 
+    async def _send_alone(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
+        if self.route.long_files.is_paused:  # the service counts from the beginning of an upload
+            raise Paused
+        await self._send_parts(path, file, advance)
+
+    def _expired(self) -> Refused:
+        """The error for an upload that has ended before its last part.  From now on, long files go one at a time."""
+        service = self.bucket.service
+        if service.is_directory:
+            return Refused("the parts that were copied are gone from the disk")
+        service.whole_line = service.whole_line or Lock()
+        # The line about a failed file shows no hint, so the message has the advice.
+        advice = "allow uploads more time there (MinIO ends them after a day; see MINIO_API_STALE_UPLOADS_EXPIRY)"
+        return Refused(f"its upload has expired at {service.url} before the last part was sent; {advice}")
+
     async def _send_parts(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
         seed = self._new_seed()
         wanted = Note(await self._source(), file.info.name, path, self._fingerprint(file.info, seed), seed=seed)
@@ -200,7 +218,8 @@ class Sender:
             if note.fingerprint == self._fingerprint(info, note.seed):
                 try:
                     return note, await self._uploads.parts(note)
-                except FileNotFound:  # it has expired
+                except FileNotFound:
+                    self.bucket.service.warn(f"{note.name} is sent again, because {self._expired().message}")
                     return None
                 except (Refused, Unsupported, PermissionDenied) as error:
                     reason = f"the keys need s3:ListMultipartUploadParts to go on with it ({error.message})"
@@ -241,9 +260,12 @@ class Sender:
             if may_pause and self.route.long_files.is_paused:
                 raise Paused
             async with self._held(body, offset, size) as data:
-                etag = await self.bucket.send(
-                    "upload_part", note.path, data, UploadId=note.upload_id, PartNumber=number
-                )
+                try:
+                    etag = await self.bucket.send(
+                        "upload_part", note.path, data, UploadId=note.upload_id, PartNumber=number
+                    )
+                except FileNotFound as error:
+                    raise self._expired() from error
             return Part(size, etag)
 
         async def work() -> None:

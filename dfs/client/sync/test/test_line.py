@@ -10,8 +10,8 @@ from twisted.internet.defer import CancelledError
 
 from dfs.client.backup.rounds import giving_way
 from dfs.client.backup.target.state import STATE
-from dfs.client.errors import DFSError
-from dfs.client.sync import cluster, route, s3, sender
+from dfs.client.errors import DFSError, FileNotFound
+from dfs.client.sync import cluster, route, s3, sender, sides
 from dfs.client.sync.bucket import is_note
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import LONG_AT_ONCE, SyncOptions, TransferOptions
@@ -168,6 +168,58 @@ class RetryTests(LineCase):
         self.assert_nothing_left()
 
 
+class ProxyTests(LineCase):
+    def answer_for(self, status, seconds, begins):
+        """Have a proxy answer by itself for some time, from the first request of a kind on."""
+        until = None
+
+        def tamper(request, answer):
+            nonlocal until
+            if until is None and begins(request):
+                until = self.service.clock() + seconds
+            is_away = until is not None and self.service.clock() < until
+            return services.Answer(status, {"content-length": "4"}, b"away") if is_away else answer
+
+        self.service.tamper = tamper
+
+    def test_restore(self):
+        """A restore waits while a proxy answers with a plain 404."""
+        self.run_once()
+        self.answer_for(404, 5, lambda request: request.key == "p/kept")
+        self.mirror(f"restore {TARGET} dfs:b")
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
+
+    def test_delete(self):
+        """A plain 404 to a HEAD does not pass for a file that is gone already."""
+        self.run_once()
+        self.delete("gone")
+        self.answer_for(404, 2, lambda request: request.key == "p/gone")
+        self.run_once()
+        self.assertNotIn("p/gone", self.service.objects())
+
+    def test_stalled_part(self):
+        """After a plain 408 an upload goes on."""
+        self.answer_for(408, 0.1, lambda request: request.query.get("partNumber") == "9")
+        self.run_once()
+        self.assertEqual((self.service.objects()["p/film"].body, self.parts_sent()[1]), (content(1), 1))
+
+    def test_settings(self):
+        """A plain 404 is waited out for a setting.  A path beside S3 is missing only if S3 answers meanwhile."""
+
+        async def fetch(query, path):
+            async with sides.open_service(TransferOptions(), self.host.runtime, lambda _: None) as service:
+                await service.host_id("backup")
+                return await service.document("backup", query, 1000, path)
+
+        for path in ("", "/backup"):
+            self.answer_for(404, 2, lambda request: "versioning" in request.query)
+            self.assertIn(b"Versioning", self.do(fetch({"versioning": ""}, path)))
+
+        hidden = services.Answer(404, {"content-length": "0"})
+        self.service.tamper = lambda request, answer: hidden if request.bucket == "minio" else answer
+        self.assertRaises(FileNotFound, self.do, fetch({}, "/minio/admin/v3/info"))
+
+
 class OpenUploadTests(LineCase):
     def add_again(self):
         """Give up the snapshot of the interrupted round, which would still have a deleted file."""
@@ -225,6 +277,25 @@ class OpenUploadTests(LineCase):
         self.run_once()
         self.assertEqual(self.service.objects()["p/film"].body, content(1))
         self.assert_nothing_left()
+
+    def test_expires_while_busy(self):
+        """An upload that expires is owed and explained, and the round ends.  Then long files go one at a time."""
+        self.put(*(f"film-{number}" for number in range(6)), content=content(2, 3))
+        self.delete("gone")
+        open_at_creation = []
+
+        def tamper(request, answer):
+            if "uploads" in request.query:
+                open_at_creation.append(len(self.service.uploads))
+            if is_part(request) and self.parts_sent().total() == 2:
+                self.service.uploads.clear()
+            return answer
+
+        self.service.tamper = tamper
+        self.assertEqual(self.attempt(f"run m {TARGET} --once"), 1)
+        self.assertIn("MINIO_API_STALE_UPLOADS_EXPIRY", self.out.getvalue() + self.errors.getvalue())
+        self.assertEqual((self.status().problem, self.status().refused > 0), ("", True))
+        self.assertEqual(open_at_creation[-3:], [1, 1, 1])
 
     @slow
     def test_deleted_file(self):
