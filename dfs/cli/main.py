@@ -47,6 +47,7 @@ async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime,
     """Run the chosen command.  The cluster is looked for only if the command asks for it."""
     from dfs.cli.connect import folder_login, meta_addresses, open_client
     from dfs.cli.waiting import explained
+    from dfs.runtime.errors import OtherUsersFolder
     from dfs.runtime.options import META, PATIENCE
 
     wanted = signature(options.chosen.run).parameters.keys()
@@ -63,7 +64,14 @@ async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime,
                 if not options.json:
                     stack.enter_context(explained(runtime.reactor, client.obstacle, settings[PATIENCE], bar.end))
                 await stack.enter_async_context(client)
-        return await call(options, settings=settings, bar=bar, say=say, **offered)
+        try:
+            return await call(options, settings=settings, bar=bar, say=say, **offered)
+        except OtherUsersFolder as error:
+            from dfs.cli.mirror.clusters import reads_copy
+            from dfs.cli.sudo import use_backup_folder
+
+            bar.end()
+            use_backup_folder(error, reads_copy(options))
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

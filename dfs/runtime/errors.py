@@ -43,6 +43,14 @@ class CommandFailed(Exception):
         self.exit_code = exit_code
 
 
+class OtherUsersFolder(CommandFailed):
+    """A folder that the command needs belongs to the user ``owner``, and must stay so."""
+
+    def __init__(self, path: str, owner: str) -> None:
+        super().__init__(f"{path} belongs to {owner}", f"run the command with `sudo -u {owner}`")
+        self.owner = owner
+
+
 class UsageError(Exception):
     """The arguments of a command are invalid.  It exits with code 2."""
 

@@ -137,10 +137,14 @@ def read_service_keys(options: argparse.Namespace) -> None:
         options.service_keys = ServiceKeys(options.access_key, read_secret(options), options.region or "")
 
 
+def reads_copy(options: argparse.Namespace) -> bool:
+    """Whether the command only reads a copy, and does not keep it current."""
+    return options.action in ("restore", "times", "test")
+
+
 def _logins(options: argparse.Namespace) -> tuple[str | None, str | None]:
     """Return the login files that the flags name: for the cluster of the mirrored folder, and for that of the copy."""
-    reads_copy = options.action in ("restore", "times", "test")
-    return (None, options.source_login) if reads_copy else (options.source_login, options.target_login)
+    return (None, options.source_login) if reads_copy(options) else (options.source_login, options.target_login)
 
 
 def check_sides(options: argparse.Namespace, words: str, may_be_one: bool = False) -> None:

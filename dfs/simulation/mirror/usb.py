@@ -107,6 +107,9 @@ class UsbSocket:
     def mount_of(self, path: str) -> Mount:
         return Mount(MOUNT_POINT if self.disk and is_within(path, MOUNT_POINT) else "/", kind="ext4")
 
+    def other_owner(self, path: str) -> str:
+        return ""
+
     def rightful_writer(self, path: str) -> str:
         return ""
 

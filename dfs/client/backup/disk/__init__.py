@@ -9,6 +9,7 @@ store       the files: how they are replaced safely, and how their past is kept 
 tree        reads the directories, and finds the bytes of each version
 index       the file in each directory that has the records and versions of its files
 names       the name under which a file lies on the disk
+spelling    the bytes of that name: UTF-8 in every locale
 uploads     long files, which arrive in parts
 volume      the mark by which the disk is recognised, and how a new one is prepared
 drives      holds a mounted directory, so that no write can reach its empty mount point

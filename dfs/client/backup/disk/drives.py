@@ -9,16 +9,20 @@ from __future__ import annotations
 
 import errno
 import os
+import posixpath
 import pwd
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, Protocol
 
+from dfs.client.backup.disk.spelling import Utf8Disk
 from dfs.disk.errors import DiskError
 from dfs.disk.file_systems import Mount, is_within, listed_in_fstab, mount_of, read_mount_table
 from dfs.disk.interfaces import IDisk
-from dfs.disk.real import RealDisk, translated
+from dfs.disk.real import translated
 from dfs.health.words import shell_word
+from dfs.runtime.service_unit import service_user
 
 MOUNT_FOLDERS = ("/mnt", "/media", "/run/media")
 
@@ -43,8 +47,14 @@ class Drives(Protocol):
     def lacks_its_disk(self, path: str) -> bool:
         """Whether a path lies in a mount point on which nothing is mounted, as far as that can be told."""
 
+    def other_owner(self, path: str) -> str:
+        """The owner of a file, unless that is the user of this process.  Otherwise the name is empty."""
+
     def rightful_writer(self, path: str) -> str:
-        """The owner of a file, if this process is root and the owner is not.  Otherwise the name is empty."""
+        """The owner of a file, if this process must leave writing to that user.  Otherwise the name is empty.
+
+        Root must, because the owner could not read what root writes.  Everybody must leave it to the installed service.
+        """
 
 
 class RealDrives:
@@ -53,7 +63,7 @@ class RealDrives:
     def hold(self, path: str) -> Held:
         with translated(path):
             descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        return Held(RealDisk(), f"/proc/self/fd/{descriptor}", partial(os.close, descriptor))
+        return Held(Utf8Disk(), f"/proc/self/fd/{descriptor}", partial(os.close, descriptor))
 
     def mount_of(self, path: str) -> Mount:
         with translated(path):
@@ -63,10 +73,15 @@ class RealDrives:
         mount = self.mount_of(path)
         return mount.kind == "autofs" or is_unmounted(os.path.realpath(path), mount.point, listed_in_fstab())
 
-    def rightful_writer(self, path: str) -> str:
+    def other_owner(self, path: str) -> str:
         with translated(path):
             owner = os.stat(path).st_uid
-        return _user_name(owner) if owner and not os.geteuid() else ""
+        return "" if owner == os.geteuid() else _user_name(owner)
+
+    def rightful_writer(self, path: str) -> str:
+        owner = self.other_owner(path)
+        service = service_user()
+        return owner if os.geteuid() == 0 or (service is not None and owner == service.pw_name) else ""
 
 
 def _user_name(number: int) -> str:
@@ -74,6 +89,15 @@ def _user_name(number: int) -> str:
         return pwd.getpwuid(number).pw_name
     except KeyError:
         return f"'#{number}'"
+
+
+def nearest_owner(owner_of: Callable[[str], str], path: str) -> str:
+    """Ask for the owner of a path.  Where that is missing or hidden, the nearest directory above it counts."""
+    while path.strip("/"):
+        with suppress(DiskError):
+            return owner_of(path)
+        path = posixpath.dirname(path)
+    return ""
 
 
 def rights_hint(path: str, error: DiskError) -> str:

@@ -15,7 +15,7 @@ from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from typing import Any, TypeVar
 
 from dfs.client.backup.disk import names, volume
-from dfs.client.backup.disk.drives import Drives, rights_hint
+from dfs.client.backup.disk.drives import Drives, nearest_owner, rights_hint
 from dfs.client.backup.disk.operations import DAMAGED, Operations, Session, Unreadable
 from dfs.client.backup.disk.store import BAD_NAME, Batch, Store
 from dfs.client.backup.disk.uploads import Uploads
@@ -26,7 +26,7 @@ from dfs.client.sync.long_files import LONG_FILE
 from dfs.client.sync.retries import RetryLimits
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly
 from dfs.runtime.concurrency import pause
-from dfs.runtime.errors import CommandFailed, ThreadsStopped
+from dfs.runtime.errors import CommandFailed, OtherUsersFolder, ThreadsStopped
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 
@@ -69,6 +69,7 @@ class DirectoryService(Service):
         self.client = Operations(self._open_session)
         self._runtime = runtime
         self._keep = keep
+        self._runs_mirror = writes
         self._executor = runtime.threads.serial_executor("backup disk")
         self._is_open = True
         self._calls = 0
@@ -243,8 +244,7 @@ class DirectoryService(Service):
             self._mark = mark
             if self._writes:
                 if owner := self._drives.rightful_writer(f"{held.path}/{names.MARK}"):
-                    message = f"{self.url} belongs to {owner}, who could not read what root writes there"
-                    raise CommandFailed(message, f"run the command with `sudo -u {owner}`")
+                    raise OtherUsersFolder(self.url, owner)
                 holding.callback(held.disk.lock(f"{held.path}/{names.LOCK}").release)
             store = Store(held, self._runtime.wall_time, self._writes)
             self._session = Session(store, Uploads(store))
@@ -283,7 +283,7 @@ class DirectoryService(Service):
         except DiskError as error:
             raise self._explanation(error) from error
 
-    def _explanation(self, error: DiskError) -> DFSError:
+    def _explanation(self, error: DiskError) -> DFSError | CommandFailed:
         if isinstance(error, DiskFull):
             return self._full(0)
         if isinstance(error, Locked):
@@ -297,10 +297,7 @@ class DirectoryService(Service):
 
         self._end_session(error)  # after a failed write, what is cached may not be on the disk
         if isinstance(error, ReadOnly):
-            hint = rights_hint(self.url, error)
-            if error.errno != errno.EROFS:
-                hint = f"run the command as the folder's owner, or {hint}"
-            return Unavailable(f"dfs may not use {self.url}: {error.reason}", hint)
+            return self._lack_of_rights(error)
         try:
             with volume.holding(self._drives, self.url) as held:
                 volume.read_mark(held, self.url)
@@ -312,6 +309,13 @@ class DirectoryService(Service):
         if isinstance(error, Unreadable):
             return ChunkUnreadable(f"the disk cannot read it: {error.reason}", DAMAGED)
         return Unavailable(f"the disk of {self.url} has failed: {error.reason}", "check its file system with `fsck`")
+
+    def _lack_of_rights(self, error: ReadOnly) -> Unavailable | OtherUsersFolder:
+        """Only the user who runs the mirror is advised to take the folder.  If another did, the backup would stop."""
+        owner_of = self._drives.rightful_writer if self._runs_mirror else self._drives.other_owner
+        if error.errno != errno.EROFS and (owner := nearest_owner(owner_of, f"{self.url}/{names.MARK}")):
+            return OtherUsersFolder(self.url, owner)
+        return Unavailable(f"dfs may not use {self.url}: {error.reason}", rights_hint(self.url, error))
 
     def _absence(self) -> DiskAway:
         with suppress(DiskError):

@@ -202,7 +202,7 @@ class Tree:
             is_torn = incoming_name(versions[-1]) in directory.incoming
             entries.difference_update(each.file for each in versions[-2 if is_torn else -1 :])
         for name in sorted(entries):
-            if not names.is_own(name) and _is_text(name):
+            if not names.is_own(name):
                 self._note_entry(directory, name)
         if self._settle is not None:
             self._settle(directory)
@@ -257,8 +257,3 @@ class Tree:
                     yield base + entry, directory, entry
             elif directory.path.count("/") < MAX_DEPTH and (child := self.child(directory, entry[:-1])):
                 yield from self._walk(child, base + entry, "", rest if entry == first + slash else None)
-
-
-def _is_text(name: str) -> bool:
-    """Whether a name on the disk is UTF-8, as every name that dfs has written is."""
-    return name == name.encode(errors="ignore").decode()

@@ -6,6 +6,7 @@ to.  So the disk may come back as any device.  Everything here blocks.
 
 from __future__ import annotations
 
+import errno
 import json
 import posixpath
 from collections.abc import Iterator
@@ -14,10 +15,10 @@ from contextlib import closing, contextmanager, suppress
 from attrs import asdict, frozen
 
 from dfs.client.backup.disk import names
-from dfs.client.backup.disk.drives import Drives, Held, rights_hint
+from dfs.client.backup.disk.drives import Drives, Held, nearest_owner, rights_hint
 from dfs.client.errors import Unavailable
 from dfs.disk.errors import DiskError, NotFound, ReadOnly
-from dfs.runtime.errors import CommandFailed
+from dfs.runtime.errors import CommandFailed, OtherUsersFolder
 
 FORMAT = 1
 DEFAULT_KEEP = 30 * 86_400
@@ -118,7 +119,10 @@ def prepare(drives: Drives, path: str, mark: Mark | None) -> bool:
         elif top == path:
             with holding(drives, path) as held:
                 _try_to_write(held)
+                read_mark(held, path)  # it may belong to the user of a former machine
     except ReadOnly as error:
+        if error.errno != errno.EROFS and (owner := nearest_owner(drives.rightful_writer, path)):
+            raise OtherUsersFolder(path, owner) from error
         raise CommandFailed(f"dfs may not write to {path}: {error.reason}", rights_hint(path, error)) from error
     except NotFound as error:
         raise CommandFailed(f"there is no folder {path}", "mount the disk, or check the path") from error

@@ -1,5 +1,6 @@
 """When a folder on a simulated USB disk loses its past, and which disks are refused."""
 
+import errno
 from functools import partial
 
 from dfs.cli.errors import CommandFailed
@@ -7,8 +8,10 @@ from dfs.client.backup import calls
 from dfs.client.backup.disk import names
 from dfs.client.backup.options import Setup
 from dfs.client.backup.test.test_removable import DAY, RUN, UsbCase
-from dfs.client.errors import BadRequest
+from dfs.client.errors import BadRequest, Unavailable
+from dfs.disk.errors import ReadOnly
 from dfs.disk.file_systems import Mount
+from dfs.runtime.errors import OtherUsersFolder
 
 
 class ServiceCase(UsbCase):
@@ -66,3 +69,19 @@ class RefusalTests(ServiceCase):
         self.assertIn("FAT32", self.refusal(BadRequest, "change m --to /mnt/usb/backup"))
         self.assertIn("FAT32", self.refusal(CommandFailed, f"{RUN} --once"))
         self.assertEqual(self.disk.list_folder("/mnt/usb"), [])
+
+    def test_other_users_folder(self):
+        """Only the user who runs the mirror is advised to take its folder, and never from the installed service."""
+        self.round()
+
+        def refuse(path, *_, **__):
+            raise ReadOnly(path, "Permission denied", errno.EACCES)
+
+        self.patch(self.disk, "open", refuse)
+        self.patch(self.socket, "other_owner", lambda path: "dfs")
+        for words in ("times /mnt/usb/backup", "check m /mnt/usb/backup", "restore /mnt/usb/backup dfs:b"):
+            self.assertEqual(self.refusal(OtherUsersFolder, words), "/mnt/usb/backup belongs to dfs")
+        error = self.assertRaises(Unavailable, self.world.run_until, self.begin(f"{RUN} --once"), 300)
+        self.assertIn("chown", error.hint)
+        self.patch(self.socket, "rightful_writer", lambda path: "dfs")
+        self.refusal(OtherUsersFolder, f"{RUN} --once")

@@ -1,5 +1,6 @@
 """The files of a directory, through the operations of S3, on a simulated disk that is pulled at every step."""
 
+import os
 from base64 import b64encode
 from io import BytesIO
 from itertools import count
@@ -149,6 +150,36 @@ class HoldTests(SynchronousTestCase):
             store.put("a/b", b"1", "", {}, 0)
             store.commit(store.batch)
         self.assertEqual((list(path.iterdir()), (detached / "a/b").read_bytes()), ([], b"1"))
+
+
+class SpellingTests(StoreCase):
+    def open(self, writes=True):
+        """Use the real file system, because the simulated one has no bytes in its names."""
+        if not hasattr(self, "top"):
+            self.top = Path(self.mktemp()).absolute()
+            self.top.mkdir()
+        held = RealDrives().hold(str(self.top))
+        self.addCleanup(held.release)
+        self.store = Store(held, lambda: self.now, writes)
+        session = Session(self.store, Uploads(self.store))
+        self.s3 = Operations(lambda _: session)
+
+    def test_latin_1(self):
+        """Files that lie under Latin-1 names are read, replaced and expired, also in the past."""
+        self.change({"Köln/Grüße": b"1", "Köln/ö": b"1"})
+        self.change({"Köln/Grüße": b"2"})
+        for parent, folders, files in os.walk(bytes(self.top), topdown=False):
+            for name in folders + files:
+                os.rename(parent + b"/" + name, parent + b"/" + name.decode().encode("latin-1"))
+
+        self.open()
+        self.assertEqual(self.files(), {"Köln/Grüße": b"2", "Köln/ö": b"1"})
+        self.change({"Köln/Grüße": b"3", "Köln/ö": None, "Köln/€": b"4", "Köln/GrÃ¼ÃŸe": b"5", "Köln/Ã¶": b"6"})
+        self.assertEqual((self.history("Köln/Grüße"), self.history("Köln/ö")), ([b"3", b"2", b"1"], [b"1"]))
+        self.use_daily(2, keep_days=1)
+        self.assertEqual(self.history("Köln/Grüße"), [b"3"])
+        on_disk = {name.decode() for name in os.listdir(bytes(self.top) + b"/K\xf6ln")}
+        self.assertEqual(on_disk, {names.INDEX, "Grüße", "€", "GrÃ¼ÃŸe", "Ã¶"})
 
 
 class PullTests(StoreCase):
