@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from attrs import field, frozen
+from attrs import Factory, field, frozen
 
 from dfs.protocol.errors import DFSError
 
@@ -197,13 +197,15 @@ class CheckResult:
 
 @frozen
 class RestoreResult:
-    """A restore, from a backup whose last round was at ``time_ms``, or None if none has ended.
+    """A restore, from a backup that has every change before ``time_ms``.  That is None if a bucket has had no finished
+    round.
 
     :ivar buckets, users: how many have come back.
     :ivar failed: how many files, buckets, locks and users could not be brought.  Each was named.
     :ivar missing: the backup lacks at least so many files that the mirror had recorded.
     :ivar has_rights: the users and the public access were restored too.  A cluster in use gets them only if asked.
     :ivar keys_left_out: how many keys of the backup do not work, because they have ended since.
+    :ivar lagging: the buckets that are older than the mirror's last round, each with its own time, or 0.
     """
 
     time_ms: int | None
@@ -213,6 +215,7 @@ class RestoreResult:
     missing: int
     has_rights: bool = False
     keys_left_out: int = 0
+    lagging: dict[str, int] = Factory(dict)
 
     @property
     def is_complete(self) -> bool:
@@ -221,15 +224,16 @@ class RestoreResult:
 
 @frozen
 class TrialResult:
-    """The trial of a restore.  ``target`` holds ``folder`` (``*`` for all buckets) as of ``time_ms``, which is None if
-    no round has ended.
+    """The trial of a restore.  ``target`` holds ``folder`` (``*`` for all buckets) as of ``time_ms``, the time of its
+    oldest bucket.  That is None if a bucket has had no finished round.
 
     :ivar buckets, files, bytes: what the target holds.
     :ivar users: how many the backup key has opened, without admin.  None if they were not tried.
     :ivar read_files, read_bytes: the sample that was read without an error.
     :ivar read_in_part: of so many long files in it, only the beginning was read.
     :ivar missing: the target lacks at least so many files that the mirror has recorded.
-    :ivar failed: how many buckets and files could not be read.  Each was named.
+    :ivar failed: how many buckets and files could not be read, or are of no single moment.  Each was named.
+    :ivar lagging: the buckets that are older than the mirror's last round, each with its own time, or 0.
     """
 
     target: str
@@ -245,6 +249,7 @@ class TrialResult:
     read_in_part: int
     missing: int
     failed: int
+    lagging: dict[str, int] = Factory(dict)
 
     @property
     def has_passed(self) -> bool:

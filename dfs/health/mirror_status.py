@@ -16,7 +16,7 @@ class MirrorStatus:
     :ivar target: where it last ran to, or "".
     :ivar state: ``behind`` if the lag is longer than ``alarm_seconds``.
     :ivar lag_seconds: the age of the oldest change that has not been copied, or 0.
-    :ivar copied_up_to_ms: the target has the folder as it was at this time.  None before the first round has ended.
+    :ivar copied_up_to_ms: the target has every change before this time.  None before the first round has ended.
     :ivar refused: how many names could not be copied or deleted.  They are tried again.
     :ivar held_deletes: how many deletes wait for :meth:`Mirrors.confirm`.
     :ivar problem: why the last round failed, or "".

@@ -41,6 +41,7 @@ from dfs.client.backup.restore import folder as recover
 from dfs.client.backup.restore.all_buckets import restore_all
 from dfs.client.backup.restore.lost_files import restore_lost
 from dfs.client.backup.restore.times import copy_times
+from dfs.client.past.times import show_time as show_local_time
 from dfs.client.sync.options import SCHEME, TransferOptions
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.runtime.interfaces import Runtime
@@ -132,7 +133,8 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
     title += "" if done.time_ms is None else f" as of {show_time(done.time_ms)}"
     title += "" if done.is_complete else ", not complete"
     outcome = {"buckets": done.buckets, "users": done.users, "missing": done.missing, "complete": done.is_complete}
-    code = printer.tally.finish(title, **outcome, rights=done.has_rights, keys_left_out=done.keys_left_out)
+    dates = {"time_ms": done.time_ms, "lagging": done.lagging}
+    code = printer.tally.finish(title, **outcome, **dates, rights=done.has_rights, keys_left_out=done.keys_left_out)
     if done.is_complete and done.has_rights and key and not options.json:
         left_out = f"{count(done.keys_left_out, 'key')} of the backup did not come back. The other S3 keys work."
         print(left_out if done.keys_left_out else KEYS_WORK, NEW_KEYS, sep="\n")
@@ -150,7 +152,8 @@ async def times(options: argparse.Namespace, settings: Settings, runtime: Runtim
         width = max(len(each.at) for each in found)
         print(f"{'--at':<{width}}  the files as of")
         for each in found:
-            print(printable(f"{each.at:<{width}}  {show_time(each.time_ms)}"))
+            time = show_local_time(each.time_ms) if each.time_ms else "no time: a bucket had no copy yet"
+            print(printable(f"{each.at:<{width}}  {time}"))
     else:
         print("the target keeps no finished round")
     return 0

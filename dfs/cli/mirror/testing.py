@@ -60,7 +60,7 @@ def _lines(result: TrialResult, has_key: bool) -> Iterator[str]:
     if result.has_passed:
         yield "The test has passed. It has changed nothing."
     elif result.time_ms is None:
-        yield "The test has failed: the mirror has not finished its first round."
+        yield "The test has failed: the mirror has not yet copied every bucket once."
     else:
         yield "The test has failed: a restore would not be complete. The errors above say why."
 

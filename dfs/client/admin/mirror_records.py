@@ -48,7 +48,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         state,
         lag_ms / 1000,
         mirror.alarm_ms / 1000,
-        mirror.position_ms if mirror.position else None,
+        _copied_up_to_ms(found),
         report.refused,
         report.held_deletes,
         report.problem,
@@ -63,6 +63,12 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         test_problem=_finding(details.test),
         shares_disk=details.shares_disk,
     )
+
+
+def _copied_up_to_ms(found: m.MirrorLag) -> int | None:
+    """The time before which the target has every change.  A round of all buckets ends even if one has failed."""
+    mirror = found.mirror
+    return min(mirror.position_ms, found.lacks_from_ms or mirror.position_ms) if mirror.position else None
 
 
 def _finding(test: m.BackupTest | None) -> str:

@@ -190,7 +190,7 @@ async def restore_folder(
     with as_dfs_errors():
         setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
         done = await restore(setup, copy, folder, key=_parsed(key), **options)
-    return RestoreResult(done.time_ms, 0, 0, recorder.failures, done.missing)
+    return RestoreResult(done.time_ms, 0, 0, recorder.failures + done.is_torn, done.missing)
 
 
 async def restore_lost_files(

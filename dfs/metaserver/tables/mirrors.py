@@ -39,8 +39,8 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
     """
     head = queries.head(store)
 
-    def lag_ms(mirror: Mirror) -> int | None:
-        if head is None or (change := _oldest_change(store, mirror)) is None:
+    def lag_ms(change: tuple[int, int] | None) -> int | None:
+        if head is None or change is None:
             return None
         stamp, at_ms = change
         return max(0, wall_ms - at_ms, clock.age_ms(stamp, max(time_ms, head.time_ms)))
@@ -59,7 +59,9 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
     for name, mirror in schema.MIRRORS.page(store, MAX_MIRRORS):
         details = details_of(store, name)
         shown = _summed(store, mirror) if mirror.is_whole else mirror
-        found.append(MirrorLag(shown, lag_ms(mirror), details, is_test_due(mirror, details.test)))
+        change = _oldest_change(store, mirror)
+        lacks_from_ms = change[1] if change else None
+        found.append(MirrorLag(shown, lag_ms(change), details, is_test_due(mirror, details.test), lacks_from_ms))
     return [mirror_turns.as_shown(each, found) for each in found]
 
 

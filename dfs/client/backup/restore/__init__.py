@@ -6,6 +6,7 @@ users        restores the users, groups, policies and keys
 gate         keeps users who come back early out of the buckets that are not finished
 lost_files   brings back the files whose bytes the source has lost
 address      the copy, and the file or folder in it, that the address of a restore names
+dating       the time of what was read, and the buckets that lag
 times        lists the earlier states of the copy
 trial        `dfs mirror test`: tries a restore, from the target alone
 """

@@ -21,6 +21,8 @@ from contextlib import suppress
 from attrs import evolve
 
 from dfs.client.backup.options import Setup
+from dfs.client.backup.restore.address import Placement
+from dfs.client.backup.restore.dating import Dating, unfinished_round
 from dfs.client.backup.restore.folder import fetch
 from dfs.client.backup.restore.gate import Gate, without_gate
 from dfs.client.backup.restore.lost_files import LOCK_MARGIN_MS
@@ -40,6 +42,7 @@ from dfs.client.backup.target.keys import load_with
 from dfs.client.backup.target.locations import BucketLocation, Location, open_location
 from dfs.client.backup.target.marker import restore_marker
 from dfs.client.backup.target.state import State
+from dfs.client.backup.target.take_over import note_restored
 from dfs.client.base import BaseClient
 from dfs.client.errors import (
     BadRequest,
@@ -54,7 +57,7 @@ from dfs.client.errors import (
 from dfs.client.progress import Meter, Progress
 from dfs.client.results import RestoreResult
 from dfs.client.sync.bucket_settings import Stored
-from dfs.health.words import count
+from dfs.health.words import count, shell_word
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey, SavedUsers
 from dfs.protocol.values import Lock, LockMode
@@ -110,7 +113,7 @@ async def restore_all(
         if state is None:
             raise FileNotFound(f"no mirror has written to {top.title}", "give the target of `dfs mirror run`")
         if state.folder != m.ALL_BUCKETS:
-            hint = f"restore it with `dfs mirror restore {copy} dfs:FOLDER`"
+            hint = f"restore it with `dfs mirror restore {shell_word(copy)} dfs:FOLDER`"
             raise UsageError(f"{top.title} is the copy of one bucket, {title_of(state.folder)}", hint)
         work = _Restore(setup, BucketView.of(client), top, state, force, at)
         return await work.run(key, rights, old_keys, first, ready or (lambda buckets: None))
@@ -128,6 +131,7 @@ class _Restore:
         self._force = force
         self._at = at
         self._catalog = Catalog.of(state, top.title)
+        self._dating = Dating(state, self._catalog)
         self._meter = Meter(setup.runtime.reactor.seconds, self._catalog.size, setup.observer.progress)
         self._gate = Gate(client)
         self._copy_lies_in: str | None = None  # the bucket of this cluster that holds the copy
@@ -163,6 +167,7 @@ class _Restore:
             await users.bring_targets()
 
         await self._bring_in_order(first, ready, users, saved)
+        self._dating.name_lagging(self._observer)
         if self._versioned:
             have = "has" if self._versioned == 1 else "have"
             self._observer.warn(
@@ -174,13 +179,14 @@ class _Restore:
         else:
             await self._end_without_users()
         return RestoreResult(
-            self._state.position_ms if self._state.position else None,
+            self._dating.oldest_ms,
             self._buckets,
             users.users if users else 0,
             self._failures,
             self._missing,
             self._gives_users,
             self._keys_left_out,
+            self._dating.lagging,
         )
 
     async def _bring_in_order(
@@ -193,6 +199,9 @@ class _Restore:
             message = f"leaving {count(len(in_use), 'bucket')} alone that the interrupted restore has put to use"
             self._observer.warn(message, "if it named files that failed there, restore those by their names")
             self._buckets += len(in_use)
+            for folder in sorted(in_use):
+                with suppress(CommandFailed):  # the interrupted restore has said why
+                    self._dating.add((await self._copy_of(folder))[1])
 
         wanted = [folder for folder in dict.fromkeys(first) if folder not in in_use]
         others = [folder for folder in self._catalog.buckets if folder not in in_use and folder not in first]
@@ -383,6 +392,7 @@ class _Restore:
         if folder == self._copy_lies_in:
             raise CommandFailed("the copy lies in a bucket of this name", "restore it alone, into another folder")
         saved = exact_settings.stored_in(state.settings) or Stored()
+        self._dating.add(state)
 
         is_new = bool(folder) and not await client.folders.exists(folder)
         if is_new and not self._is_new and self._unfinished.get(self._subject_of(folder)) in (None, EVENTS):
@@ -406,11 +416,15 @@ class _Restore:
             self._meter.advance(now.done - done)
             done = now.done
 
-        fetched = await fetch(client, location, folder, state, self._force, progress)
+        fetched = await fetch(client, location, Placement("", folder), state, self._force, progress)
         self._failures += fetched.failures
         self._buckets += bool(folder)
         self._versioned += saved.settings.versioning is not m.Versioning.OFF
         self._name_gaps(folder, state, fetched.missing)
+        if fetched.is_torn:
+            self._fail(title_of(folder), unfinished_round())
+        if not fetched.failures:
+            await note_restored(client, folder, state, self._dating.time_of(folder))
 
         unlocked = 0 if saved.settings.locking is None else await self._lock_files(folder)
         if gets_settings:

@@ -11,21 +11,23 @@ from functools import partial
 from attrs import evolve, frozen
 
 from dfs.client.backup.options import Setup, prefix_of
-from dfs.client.backup.restore.address import listing_of, open_copy, placement
+from dfs.client.backup.restore.address import Copy, Placement, listing_of, open_copy, placement
+from dfs.client.backup.restore.dating import unfinished_round
 from dfs.client.backup.restore.lost_files import Repair
 from dfs.client.backup.rounds.run import WATCH_INTERVAL
 from dfs.client.backup.source.settings import apply_settings, check_default_lock, check_exposure, had_locks
 from dfs.client.backup.target import census, past
-from dfs.client.backup.target.locations import FolderLocation, Location, comparison
+from dfs.client.backup.target.locations import BucketLocation, FolderLocation, Location, comparison
 from dfs.client.backup.target.marker import restore_marker
 from dfs.client.backup.target.state import FENCE, OWN_FILES, State
+from dfs.client.backup.target.take_over import note_restored
 from dfs.client.base import BaseClient
 from dfs.client.errors import FileExists, FileNotFound, HistoryGone, PreconditionFailed
 from dfs.client.folders import under
 from dfs.client.many_files.many import Ended
 from dfs.client.past.history import Difference
 from dfs.client.progress import Observer
-from dfs.client.sync.compare import Change, Listing
+from dfs.client.sync.compare import Change, Entry, Listing
 from dfs.client.sync.objects import is_repaired
 from dfs.health.words import count
 from dfs.protocol.messages import ALL_BUCKETS, Moment
@@ -49,16 +51,18 @@ class Recovered:
 
     :ivar missing: the copy lacks at least so many of the files that the mirror recorded, or has them outdated.
     :ivar undone: how many names of an unfinished round were put back.
+    :ivar is_torn: the files are of no single moment, because a later round has begun.
     """
 
     folder: str
     time_ms: int | None
     missing: int
     undone: int = 0
+    is_torn: bool = False
 
     @property
     def is_complete(self) -> bool:
-        return self.time_ms is not None and not self.missing
+        return self.time_ms is not None and not self.missing and not self.is_torn
 
 
 @frozen
@@ -68,11 +72,13 @@ class Fetched:
     :ivar failures: how many files could not be copied.
     :ivar missing: the copy lacks at least so many files.
     :ivar others: how many files of the folder are not those of the copy.
+    :ivar is_torn: the files are of no single moment.
     """
 
     failures: int
     missing: int
     others: int
+    is_torn: bool
 
 
 class Inventory:
@@ -262,7 +268,7 @@ async def restore(
     observer = setup.observer
     async with setup.folder_cluster() as client, open_copy(setup, copy, at, key, client) as found:
         place = placement(found.path, prefix)
-        state = await _state_of(found.location, _limited_to(found.state, found.path))
+        state = await state_of_part(found)
         site = await found.present.site()
         if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
             raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
@@ -273,11 +279,27 @@ async def restore(
                 f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
             )
 
-        location = found.location.within(place.base)
-        fetched = await fetch(client, location, place.prefix, state, force, observer.progress, place.only)
+        fetched = await fetch(client, found.location, place, state, force, observer.progress)
         if not fetched.failures and not found.path:  # a quota or a rule of expiry could hinder the next try
             await _put_to_use(client, prefix, state, observer.warn)
-    return evolve(_recovered(found.location, state, fetched.missing), folder=state.folder + found.path)
+            await note_restored(client, prefix, state, state.position_ms)
+    return outcome(found, state, fetched)
+
+
+async def state_of_part(found: Copy) -> State:
+    """The state as it concerns the part of a copy that an address names.  It warns of what that lacks."""
+    return await _state_of(found.location, _limited_to(found.state, found.path))
+
+
+def outcome(found: Copy, state: State, fetched: Fetched) -> Recovered:
+    """Sum up the restore of a part of a copy, and tell the observer what is wrong with it."""
+    name = state.folder + found.path
+    is_one_file = bool(found.path) and not found.path.endswith("/")
+    is_torn = fetched.is_torn and not is_one_file
+    if is_torn:
+        error = unfinished_round()
+        found.location.setup.observer.warn(f"{name}: {error.message}", error.hint)
+    return evolve(_recovered(found.location, state, fetched.missing), folder=name, is_torn=is_torn)
 
 
 def _limited_to(state: State, path: str) -> State:
@@ -289,14 +311,14 @@ def _limited_to(state: State, path: str) -> State:
 
 
 async def fetch(
-    client: BaseClient, location: Location, prefix: str, state: State, force: bool, progress: Observer, only: str = ""
+    client: BaseClient, copy: Location, place: Placement, state: State, force: bool, progress: Observer
 ) -> Fetched:
-    """Copy into the folder those files of a mirror's copy that it lacks or cannot read.  This deletes nothing.
-
-    :param only: the one file or folder to copy.
-    """
+    """Copy into a folder those files of a mirror's copy that it lacks or cannot read.  This deletes nothing."""
+    location = copy.within(place.base)
+    prefix = place.prefix
+    only = place.only
     setup = location.setup
-    failures = others = 0
+    failures = others = newest_ms = 0
 
     def ended(end: Ended) -> None:
         nonlocal failures
@@ -306,7 +328,7 @@ async def fetch(
     repair = Repair(location, client, prefix, force, ended)
 
     async def wanted(steps: AsyncIterator[Change]) -> AsyncIterator[Change]:
-        nonlocal others
+        nonlocal others, newest_ms
         async for step in steps:
             if step.action == "delete":
                 others += census.is_file(step.path)
@@ -317,6 +339,7 @@ async def fetch(
                 taken = FileExists("another file has this name", "--force replaces it")
                 ended(Ended(prefix + step.path, "", 0, False, taken))
             else:
+                newest_ms = max(newest_ms, written_ms(step.entry))
                 yield step
 
     await restore_marker(client, prefix, state.marker)  # its mode guards the files while they come
@@ -325,4 +348,24 @@ async def fetch(
     stored = partial(listing_of, FolderLocation(setup, client, prefix, ""), only)
     steps = comparison(route, lambda: inventory.count(listing_of(location, only)), stored, delete=True).changes()
     await route.transfer(wanted(repair.without_lost(steps)), ended, progress)
-    return Fetched(failures, inventory.missing(), others)
+    return Fetched(failures, inventory.missing(), others, await is_torn(copy, state, newest_ms))
+
+
+def written_ms(entry: Entry) -> int:
+    """When a file of a copy was written there, by the target's clock."""
+    return entry.info.last_change_ms if entry.info else entry.modified_ns // 10**6
+
+
+async def is_torn(copy: Location, state: State, newest_ms: int) -> bool:
+    """Whether the files that were fetched are of no single moment: a round was unfinished when ``state`` was loaded, or
+    one has written some of them since.  A round alone does not count, because a restore into the source causes some.
+
+    :param newest_ms: when the last of them was written to the copy.
+    """
+    if state.is_torn:
+        return True
+    is_of_the_past = isinstance(copy, BucketLocation) and copy.bucket.until_ms is not None
+    if is_of_the_past or newest_ms < state.saved_ms - 999:  # a bucket's times have whole seconds
+        return False
+    present = await past.of_a_round(copy.load())
+    return present is not None and present.saved_ms != state.saved_ms and not present.is_promoted

@@ -13,13 +13,14 @@ from attrs import evolve
 
 from dfs.client.backup.options import Setup
 from dfs.client.backup.restore.address import open_copy
+from dfs.client.backup.target.catalog import Catalog
 from dfs.client.backup.target.locations import BucketLocation, FolderLocation, open_location
 from dfs.client.backup.target.past import HOUR_MS, of_a_round
 from dfs.client.backup.target.state import STATE, NotEncrypted, OtherKey, State, StateDamaged, StateEncrypted
 from dfs.client.errors import FileNotFound, HistoryGone
 from dfs.client.past.times import show_time
 from dfs.client.results import CopyTime
-from dfs.protocol.messages import Moment
+from dfs.protocol.messages import ALL_BUCKETS, Moment
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.security.backup_keys import BackupKey
 
@@ -90,8 +91,15 @@ async def _hidden_times(setup: Setup, copy: str, every: bool, key: BackupKey | N
     return []
 
 
+def _time_of(state: State) -> int:
+    """The time of a copy.  That of all buckets is as old as the oldest that lags, and 0 if one has no copy yet."""
+    if state.folder != ALL_BUCKETS:
+        return state.position_ms
+    return min([state.position_ms, *(Catalog.of(state, "").lagging or {}).values()])
+
+
 def _saved_at(saved_ms: int, state: State) -> CopyTime:
-    return CopyTime(show_time(saved_ms + 999), state.position_ms)  # rounded up, or it would name the state before
+    return CopyTime(show_time(saved_ms + 999), _time_of(state))  # rounded up, or it would name the state before
 
 
 async def _of_bucket(location: BucketLocation, thinning: Thinning) -> AsyncIterator[CopyTime]:
@@ -124,7 +132,7 @@ async def _of_folder(location: FolderLocation, thinning: Thinning) -> AsyncItera
     ]
     if present := await state_at(now.stamp):
         is_in_window = not present.ended_ms and present.saved_ms >= now.exact_from_ms
-        yield _saved_at(present.saved_ms, present) if is_in_window else CopyTime("now", present.position_ms)
+        yield _saved_at(present.saved_ms, present) if is_in_window else CopyTime("now", _time_of(present))
     for saved_ms, stamp in reversed(rounds):
         if thinning.wants(saved_ms) and (state := await state_at(stamp)) and not state.ended_ms:
             thinning.take(saved_ms)
@@ -132,4 +140,4 @@ async def _of_folder(location: FolderLocation, thinning: Thinning) -> AsyncItera
 
     for snapshot in reversed(await history.snapshots(folder)):
         if not snapshot.mirror and (state := await state_at(snapshot.stamp)):
-            yield CopyTime(snapshot.label, state.position_ms)
+            yield CopyTime(snapshot.label, _time_of(state))

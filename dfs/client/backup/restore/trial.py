@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 
 from dfs.client.backup.options import Setup
+from dfs.client.backup.restore.dating import Dating, unfinished_round
 from dfs.client.backup.restore.folder import Inventory
 from dfs.client.backup.source import exact_settings
 from dfs.client.backup.target import census
@@ -50,12 +51,18 @@ class _Trial:
     async def run(self, top: Location, state: State, key: BackupKey | None) -> TrialResult:
         is_encrypted = isinstance(top, BucketLocation) and top.encryption is not None
         saved: SavedUsers | None = None
+        time_ms = state.position_ms if state.position else None
+        lagging = {}
         if state.folder == ALL_BUCKETS:
             catalog = Catalog.of(state, top.title)
             if key is not None:
                 saved = await self._setup.runtime.threads.run(key.open, catalog.sealed_users)
+            dating = Dating(state, catalog)
             for folder in catalog.buckets:
-                await self._try_bucket(top.below(path_of(folder)), folder, catalog)
+                await self._try_bucket(top.below(path_of(folder)), folder, catalog, dating)
+            dating.name_lagging(self._setup.observer)
+            time_ms = dating.oldest_ms
+            lagging = dating.lagging
         elif key is not None and not is_encrypted:
             raise UsageError(f"{top.title} is the copy of one bucket, which has no backup key", "leave the key out")
         else:
@@ -68,7 +75,7 @@ class _Trial:
         return TrialResult(
             target=top.title,
             folder=state.folder,
-            time_ms=state.position_ms if state.position else None,
+            time_ms=time_ms,
             is_encrypted=is_encrypted,
             buckets=counts["buckets"],
             files=self._sample.offered,
@@ -79,13 +86,14 @@ class _Trial:
             read_in_part=counts["read_in_part"],
             missing=counts["missing"],
             failed=counts["failed"],
+            lagging=lagging,
         )
 
     def _fail(self, name: str, error: DFSError) -> None:
         self._counts["failed"] += 1
         self._setup.observer.failed(name, error)
 
-    async def _try_bucket(self, location: Location, folder: str, catalog: Catalog) -> None:
+    async def _try_bucket(self, location: Location, folder: str, catalog: Catalog, dating: Dating) -> None:
         try:
             state = await location.load()
             if state is None or state.folder != folder:
@@ -93,6 +101,7 @@ class _Trial:
             catalog.check_is_recent(state)
             if state.settings:  # else it was deleted, and a restore passes over it
                 exact_settings.stored_in(state.settings)
+                dating.add(state)
                 await self._count_files(location, state)
         except Unavailable:
             raise
@@ -114,6 +123,8 @@ class _Trial:
         self._counts["buckets"] += bool(state.folder)
         if not state.position:
             self._fail(title, DFSError(NO_ROUND, "try again when `dfs mirror list` says that it is current"))
+        elif state.is_torn:
+            self._fail(title, unfinished_round())
         if missing := inventory.missing():
             self._counts["missing"] += missing
             hint = "unless a round is deleting files just now, `dfs mirror check NAME --repair` copies them again"

@@ -23,6 +23,7 @@ from dfs.client.backup.target.descent import check_descent
 from dfs.client.backup.target.keys import with_key_of
 from dfs.client.backup.target.locations import FolderLocation, Location
 from dfs.client.backup.target.state import State, source_of
+from dfs.client.backup.target.take_over import check_not_newer
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
 from dfs.client.folders import under
@@ -133,6 +134,8 @@ class Runner:
                 await safeguards.check_history(client, self._options, location)
                 await removable.note_shared_disk(client, mirror.name, location)
                 self._takes_over = self._options.take_over or await self._may_take_over(client, location)
+                if self._takes_over and not self._has_begun:
+                    await check_not_newer(client, self._cluster, mirror, location)
                 result = await self._rounds(client, location)
                 await self._disk.rest(client, mirror, location)
                 return result

@@ -5,7 +5,7 @@ The cluster notes which buckets have changed, so a round without changes asks tw
 1. checks whose the target is, that the source descends from what it was given, and that it is as it was left;
 2. saves the users, and the names of new buckets, in the catalog;
 3. gives each bucket that has work a round of its own, BUCKETS_AT_ONCE at a time;
-4. saves the catalog again, and lets the target take its snapshots.
+4. saves the catalog again, with the buckets that still lag, and lets the target take its snapshots.
 
 A bucket that fails rests for a while, and one that takes long goes on beside the next rounds.  So neither holds up the
 others, or the saving of the users.  Each step can be repeated.
@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from math import inf
 
@@ -195,9 +195,10 @@ class MirrorRunner(Runner):
                 catalog = evolve(catalog, stamps={})
                 await past.begin(location)
                 await self._warn_of_former_buckets(client, location, catalog)
+            due = {bucket.mirror.folder async for bucket in _buckets_with_work(client, whole)}
             catalog = await self._with_users(client, evolve(catalog, target_run=target_run))
             state = await self._copy_buckets(client, location, page, state, catalog, is_saved=state is found)
-            counts = await self._finish(client, whole, location, state, is_in_step)
+            counts = await self._finish(client, whole, location, state, is_in_step, due)
         except (CommandFailed, DFSError):
             with suppress(DFSError):  # a process that has lost the mirror may have saved older users
                 if (await client.mirrors.find(whole.name)).mirror.runner != self._number:
@@ -213,20 +214,26 @@ class MirrorRunner(Runner):
         return whole.report.target != cut_text(self._target) or bool(whole.report.problem)
 
     async def _finish(
-        self, client: BaseClient, whole: Mirror, location: Location, state: State, is_in_step: bool
+        self, client: BaseClient, whole: Mirror, location: Location, state: State, is_in_step: bool, due: set[str]
     ) -> Counter[str]:
-        """Save the catalog and end the round.  Returns the counts of the buckets that have ended."""
+        """Save the catalog and end the round.  Returns the counts of the buckets that have ended.
+
+        :param due: the buckets that had work when the round began.
+        """
         counts = self._counts
         self._counts = Counter()
         catalog = Catalog.of(state, location.title)
-        for folder in (await client.mirrors.find(whole.name)).details.left_out:
+        left_out = (await client.mirrors.find(whole.name)).details.left_out
+        for folder in left_out:
             if folder in catalog.buckets and not await has_files(location.below(path_of(folder))):
                 self._gone.add(folder)
         catalog = evolve(catalog, buckets=[each for each in catalog.buckets if each not in self._gone])
         self._gone.clear()
         known = catalog.stamps | self._stamps
         self._stamps = {each: known[each] for each in catalog.buckets if each in known}
-        catalog = evolve(catalog, stamps=dict(self._stamps))
+        lagging = await _unfinished(client, whole, catalog, due) | {*left_out} & {*catalog.buckets}
+        times = {folder: catalog.time_of(folder, state) for folder in sorted(lagging)}
+        catalog = evolve(catalog, stamps=dict(self._stamps), lagging=times)
 
         state = evolve(state, position=whole.round, position_ms=whole.round_ms, own_stamp=await location.own_stamp())
         await self._save(client, location, evolve(state, own_epoch=await location.epoch()), catalog)
@@ -416,3 +423,24 @@ class MirrorRunner(Runner):
         self._resting.pop(folder, None)
         if not is_complete and len(self._resting) < MAX_RESTING:
             self._resting[folder] = runner
+
+
+async def _buckets_with_work(client: BaseClient, whole: Mirror) -> AsyncIterator[MirrorBucket]:
+    start: str | None = ""
+    while start is not None:
+        page = await client.mirrors.buckets(whole.name, start)
+        for bucket in page.buckets:
+            yield bucket
+        start = page.next
+
+
+async def _unfinished(client: BaseClient, whole: Mirror, catalog: Catalog, due: set[str]) -> set[str]:
+    """Those of the ``due`` buckets whose copies may still lack a change from before this round."""
+    named = set(catalog.buckets)
+    found = set()
+    async for bucket in _buckets_with_work(client, whole):
+        mirror = bucket.mirror
+        is_never_copied = bool(mirror.report.problem) and mirror.folder not in named  # it holds another backup
+        if mirror.folder in due and mirror.position < whole.round and not is_never_copied:
+            found.add(mirror.folder)
+    return found

@@ -7,6 +7,7 @@ keys       finds the key of an encrypted copy, and has `state` check it
 past       the snapshots or versions of the copy, and the copy as of a time
 removable  a folder as the target: its preparation, and whether its disk is there
 descent    checks that the source still has all that the copy was given
+take_over  checks that a copy which is taken over is not newer than the source
 census     counts the folder's files, so that a copy that lacks some is noticed
 sample     draws the files that a test reads
 marker     a folder's own mode, owner and time, as the state keeps them

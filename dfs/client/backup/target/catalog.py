@@ -47,6 +47,8 @@ class Catalog:
     :ivar former_owners: the mirrors that this one has taken the target over from, as :func:`owner_of` gives them.
     :ivar target_run: the ``run_id`` of the target when this was saved.
     :ivar stamps: in an encrypted copy, the ``stamp`` with which each bucket's state was last saved.
+    :ivar lagging: the buckets that lacked changes when the last round ended, each with the time up to which it had
+        them all, or 0.  None if dfs 0.7.0 or older has saved the catalog.
     """
 
     buckets: list[str] = Factory(list)
@@ -61,6 +63,7 @@ class Catalog:
     former_owners: list[str] = Factory(list)
     target_run: int = 0
     stamps: dict[str, int] = Factory(dict)
+    lagging: dict[str, int] | None = None
 
     @property
     def sealed_users(self) -> bytes:
@@ -68,6 +71,16 @@ class Catalog:
 
     def document(self) -> dict[str, Any]:
         return {name: value for name, value in asdict(self).items() if value or name != "stamps"}
+
+    def time_of(self, folder: str, top: State) -> int:
+        """A time before which every change of a bucket is in its copy, or 0.  The bucket's own state may have a later
+        one.  A quiet bucket gets no rounds, so only the catalog knows that its copy is current.
+
+        :param top: the state that holds this catalog.
+        """
+        if self.lagging is None:
+            return 0
+        return min(self.lagging.get(folder, top.position_ms), top.position_ms)
 
     def check_is_recent(self, state: State) -> None:
         """Raises CommandFailed if a bucket's state is older than the one that the mirror had saved before this catalog.
@@ -81,14 +94,15 @@ class Catalog:
     def of(cls, state: State, where: str) -> Catalog:
         """Read the catalog in the state of a whole mirror.  Raises StateDamaged."""
         try:
-            document = {"stamps": {}} | state.settings
+            document = {"stamps": {}, "lagging": None} | state.settings
             found = cls(**{each.name: document[each.name] for each in fields(cls)})
-            if any(type(getattr(found, name)) is not type(blank) for name, blank in asdict(cls()).items()):
+            blanks = asdict(cls(lagging=None if found.lagging is None else {}))
+            if any(type(getattr(found, name)) is not type(blank) for name, blank in blanks.items()):
                 raise TypeError("a field has another type")
             if not all(isinstance(each, str) and "/" not in each[:-1] for each in found.buckets):
                 raise TypeError("that is no bucket")
-            if not all(type(each) is int for each in found.stamps.values()):
-                raise TypeError("that is no stamp")
+            if not all(type(each) is int for each in (*found.stamps.values(), *(found.lagging or {}).values())):
+                raise TypeError("that is no stamp or time")
             if len(bytes.fromhex(found.digest)) != 32 or (found.users and not found.sealed_users):
                 raise ValueError("the users are damaged")
         except (KeyError, TypeError, ValueError, binascii.Error) as error:

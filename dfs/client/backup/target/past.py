@@ -141,11 +141,11 @@ async def _folder_as_of(location: FolderLocation, when: str) -> tuple[Location, 
         if (state := await of_a_round(then.load())) is None:
             continue
         if ended := await _end_of_round(location, state, moment):
-            return evolve(location, client=location.client.at(ended)), state
+            return evolve(location, client=location.client.at(ended)), evolve(state, ended_ms=0)
         newer = await count_newer(then, state.round_end_ms)
         if not (newer and earlier and moment.stamp > earlier[0].stamp):  # else the last snapshot is the better copy
             warn_of_newer(location, newer, "the history is too short")
-            return then, state
+            return then, state if newer else evolve(state, ended_ms=0)
     message = f"{location.title} keeps no copy from {show_time(wanted.wall_ms)} or before"
     raise HistoryGone(message, TIMES)
 

@@ -145,6 +145,11 @@ class State:
         """The time at which the last round saved its result, by the target's clock."""
         return self.ended_ms or self.saved_ms
 
+    @property
+    def is_torn(self) -> bool:
+        """Whether a round has begun after the last finished one, so that the files may be of no single moment."""
+        return self.ended_ms > 0 and self.position > 0 and not self.is_promoted
+
     def is_of(self, epoch: int) -> bool:
         """Whether the state was saved in this epoch of the target's cluster.  After a recovery it was not: the cluster
         may then have lost changes, and issues stamps again.

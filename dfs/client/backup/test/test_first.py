@@ -5,7 +5,7 @@ from pathlib import Path
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 
-from dfs.cli.errors import UsageError
+from dfs.cli.errors import CommandFailed, UsageError
 from dfs.client.api import ClientOptions, connect
 from dfs.client.backup.test.test_whole import WholeCase
 from dfs.client.errors import DFSError, FileNotFound
@@ -81,6 +81,8 @@ class FirstTests(WholeCase):
         self.assertRaises(CancelledError, self.world.run_until, running, 10)
         self.do(self.new.mirrors.add_all("all", key=Path(self.key_file).read_text()))
         self.clusters["source"] = self.fresh
+        self.assertRaises(CommandFailed, self.round, more="--take-over")  # the target has files that the cluster lacks
+        self.do(self.new.mirrors.confirm("all"))
         self.round(more="--take-over")
         return self.as_app()
 

@@ -1,0 +1,108 @@
+"""Every change before the time that a restore, a test or the status gives is in the backup."""
+
+import json
+
+from dfs.cli.errors import CommandFailed
+from dfs.client.backup.target.state import STATE
+from dfs.client.backup.test.test_whole import WholeCase
+from dfs.client.errors import QuotaExceeded
+from dfs.client.sync.cluster import ToCluster
+from dfs.test.marks import slow
+
+
+class DatingCase(WholeCase):
+    def setUp(self):
+        super().setUp()
+        self.put("x", folder="b/")
+        self.round()
+        self.world.run(60)
+
+    def now_ms(self):
+        return self.host.runtime.wall_time() * 1000
+
+    def trial(self, code=0):
+        return self.mirror("test dfs:backup --from far", code)
+
+    def before_copy(self, act):
+        copy = ToCluster._copy
+
+        async def act_first(route, change, advance):
+            await act(route, change.path)
+            return await copy(route, change, advance)
+
+        return self.patch(ToCluster, "_copy", act_first)
+
+
+class TimeTests(DatingCase):
+    @slow
+    def test_unfinished_bucket(self):
+        """A bucket whose round has failed gives the backup its time, and fails it.  All files still come back."""
+
+        async def refuse(route, path):
+            if path == "video":
+                raise QuotaExceeded("no room")
+
+        stored_ms = self.now_ms()
+        self.put("video", "small", folder="b/")
+        self.world.run(60)
+        self.put("new")
+        full = self.before_copy(refuse)
+        self.round(1)
+        full.restore()
+        self.assertLess(self.status().copied_up_to_ms, stored_ms + 1000)
+        for result in (self.trial(1), self.restore(1)):
+            self.assertLess(result["time_ms"], stored_ms)
+            self.assertEqual(list(result["lagging"]), ["b/"])
+        self.assertIn("no single moment", self.said())
+        self.assertLessEqual({"a/new", "b/small", "b/x"}, set(self.files(self.new)))
+
+        self.round()
+        self.assertEqual(self.trial()["lagging"], {})
+
+    @slow
+    def test_quiet_and_left_out(self):
+        """A quiet bucket is as new as the last round.  One that is left out keeps the time that it had then."""
+        quiet_ms = self.now_ms()
+        self.put("new")
+        self.round()
+        self.assertGreater(time_ms := self.trial()["time_ms"], quiet_ms)
+
+        self.do(self.fs.mirrors.leave_out("all", ["b"]))
+        for name in ("newer", "newest"):
+            self.put(name)
+            self.round()
+        result = self.restore()
+        self.assertEqual((result["time_ms"], result["lagging"]), (time_ms, {"b/": time_ms}))
+
+    @slow
+    def test_former_catalog(self):
+        """In a backup of 0.7.0, each bucket has the time of its own last round."""
+        quiet_ms = self.now_ms()
+        self.put("new")
+        self.round()
+        state = self.top_state()
+        del state["settings"]["lagging"]
+        self.write_at_target(STATE, json.dumps(state).encode())
+        result = self.restore()
+        self.assertLess(result["time_ms"], quiet_ms)
+        self.assertEqual(list(result["lagging"]), ["b/"])
+
+
+class TakeOverTests(DatingCase):
+    def take_over(self, code=0):
+        self.clusters["source"] = self.fresh
+        return self.round(code, "--take-over")
+
+    @slow
+    def test_newer_target(self):
+        """A cluster that was restored from an older copy replaces nothing until an admin has confirmed that."""
+        self.restore()
+        self.put("old", content=b"newer")
+        self.round()
+        self.do(self.new.mirrors.add_all("all"))
+        self.assertIn("the take-over waits", self.assertRaises(CommandFailed, self.take_over).message)
+        self.assertEqual(self.do(self.far.read("backup/a/old")), b"newer")
+
+        self.do(self.new.mirrors.confirm("all"))
+        self.take_over()
+        self.assertEqual(self.do(self.far.read("backup/a/old")), b"old")
