@@ -5,15 +5,19 @@ The object is a file of age.  Its only metadata is SEALED, in base64, which stan
 ======  =====  ======================================================================
 offset  bytes  meaning
 ======  =====  ======================================================================
-0       1      version, 1
+0       1      version: 1, or 2 if the object was moved
 1       16     the salt (see dfs.protocol.security.mirror_keys)
 17      16     from here on encrypted: a hash of the file's place
 33      8      the file's size
 41      4      the length of the stanza, or 0
-45             the file's record (objects.py), padded with zeros; then the tag
+45      0, 48  in version 2: age's file key and ephemeral secret
+45, 93         the file's record (objects.py), padded with zeros; then the tag
 ======  =====  ======================================================================
 
 A *place* is a path from the top of the whole copy, so it has the bucket's name, and a backup may be moved as a whole.
+
+The keys of the bytes follow from the place for which they were encrypted.  So a moved object keeps its bytes, and gets
+metadata that is sealed for its new place and has those keys.
 
 Services take 2 KiB of metadata.  A longer record goes into a stanza of the file's header, and SEALED has only what a
 comparison needs.  A listing must still tell the size of each file.  So such a stanza is padded until the object has a
@@ -31,20 +35,22 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
-from attrs import frozen
+from attrs import evolve, field, frozen
 
 from dfs.client.errors import ChunkUnreadable
 from dfs.client.s3_formats.s3_metadata import DEFAULT_TYPE, META
 from dfs.client.sync import objects
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.security import age
-from dfs.protocol.security.mirror_keys import MirrorKey
+from dfs.protocol.security.mirror_keys import FileKeys, MirrorKey
 
 SEALED = f"{META}dfs-sealed"
 MAX_RECORD = 1280
 """Bytes of a record that fit into SEALED."""
 
 _VERSION = b"\x01"
+_MOVED_VERSION = b"\x02"
+_KEYS_LENGTH = age.FILE_KEY_LENGTH + 32
 _SALT_END = 1 + age.NONCE_LENGTH
 _FIELDS = struct.Struct(">16sQI")
 _PADDING = 256  # records are padded to a multiple of this
@@ -70,13 +76,17 @@ def listed_size(place: str, stored: int) -> int | None:
 
 @frozen
 class Summary:
-    """What the metadata SEALED says.  With a ``stanza_length``, the ``record`` is only a part of the file's."""
+    """What the metadata SEALED says.  With a ``stanza_length``, the ``record`` is only a part of the file's.
+
+    :ivar moved_keys: those of a moved object's bytes.  They are empty if they follow from the place.
+    """
 
     place: str
     salt: bytes
     size: int
     stanza_length: int
     record: str
+    moved_keys: bytes = field(default=b"", repr=False)
 
     @property
     def has_body(self) -> bool:
@@ -173,12 +183,28 @@ class Encryption:
         keys = self.key.file_keys("file", salt, place)
         return Encrypted(headers, summary.stored_size, keys.head(stanza), keys.payload(info.size))
 
+    def moved(self, summary: Summary, place: str) -> dict[str, str]:
+        """The headers with which the bytes of an object are valid at another place."""
+        keys = self._file_keys(summary)
+        moved = evolve(summary, place=place, moved_keys=keys.file_key + keys.ephemeral)
+        return {"Content-Type": DEFAULT_TYPE, SEALED: self._seal(moved)}
+
+    def _file_keys(self, summary: Summary) -> FileKeys:
+        if keys := summary.moved_keys:
+            return FileKeys(self.key.recipient, summary.salt, keys[: age.FILE_KEY_LENGTH], keys[age.FILE_KEY_LENGTH :])
+        return self.key.file_keys("file", summary.salt, summary.place)
+
+    def _record_key(self, salt: bytes, place: str, is_moved: bool) -> bytes:
+        """The key of SEALED.  Its nonce is fixed, so each place of a moved object needs another key."""
+        return self.key.derive("moved record", salt, place) if is_moved else self.key.derive("record", salt)
+
     def _seal(self, summary: Summary) -> str:
+        is_moved = bool(summary.moved_keys)
         record = summary.record.encode()
-        plain = _FIELDS.pack(_hash(summary.place), summary.size, summary.stanza_length)
+        plain = _FIELDS.pack(_hash(summary.place), summary.size, summary.stanza_length) + summary.moved_keys
         plain += record + bytes(-len(record) % _PADDING)
-        sealed = age.encrypt(self.key.derive("record", summary.salt), plain)
-        return urlsafe_b64encode(_VERSION + summary.salt + sealed).decode()
+        sealed = age.encrypt(self._record_key(summary.salt, summary.place, is_moved), plain)
+        return urlsafe_b64encode((_MOVED_VERSION if is_moved else _VERSION) + summary.salt + sealed).decode()
 
     def summary(self, place: str, headers: Mapping[str, str]) -> Summary:
         """Decrypt the metadata of the object at a place.  Raises Tampered."""
@@ -187,23 +213,26 @@ class Encryption:
             raise Tampered("its object lacks the mirror's metadata, so somebody else has written it", hint)
         try:
             data = urlsafe_b64decode(headers[SEALED])
-            if not data.startswith(_VERSION):
+            is_moved = data.startswith(_MOVED_VERSION)
+            if not (is_moved or data.startswith(_VERSION)):
                 raise age.Inauthentic
             salt = data[1:_SALT_END]
-            plain = age.decrypt(self.key.derive("record", salt), data[_SALT_END:])
+            plain = age.decrypt(self._record_key(salt, place, is_moved), data[_SALT_END:])
         except (ValueError, age.Inauthentic):
             raise tampered("the metadata of its object is damaged, or somebody has changed it") from None
 
         place_hash, size, stanza_length = _FIELDS.unpack_from(plain)
         if place_hash != _hash(place):
             raise tampered("its object is the copy of another file, so somebody has swapped or moved it")
-        return Summary(place, salt, size, stanza_length, plain[_FIELDS.size :].rstrip(b"\0").decode())
+        keys_end = _FIELDS.size + (_KEYS_LENGTH if is_moved else 0)
+        record = plain[keys_end:].rstrip(b"\0").decode()
+        return Summary(place, salt, size, stanza_length, record, plain[_FIELDS.size : keys_end])
 
     def open_head(self, summary: Summary, head: bytes) -> tuple[dict[str, str], age.Payload]:
         """Verify the beginning of an object.  Returns the file's headers, and what decrypts the rest.  Raises
         Inauthentic.
         """
-        keys = self.key.file_keys("file", summary.salt, summary.place)
+        keys = self._file_keys(summary)
         stanza = age.stanza_in(head) if summary.stanza_length else b""
         if not hmac.compare_digest(head, keys.head(stanza)):
             raise age.Inauthentic

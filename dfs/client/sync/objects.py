@@ -102,7 +102,8 @@ def _receipt(listed: Entry, properties: Properties) -> str:
     return _hash(listed.etag, listed.modified_ns, listed.size, file)
 
 
-def _stamp(info: FileInfo) -> str:
+def stamp_of(info: FileInfo) -> str:
+    """A hash of a file's bytes, time and properties, but not of its name."""
     return _hash(info.digest, properties_of(info).modified_ns, essence(properties_of(info)))
 
 
@@ -122,9 +123,13 @@ def came_from(info: FileInfo, identity: str) -> bool:
     return bool(identity) and properties_of(info).get(RECEIPT)[_HASH_LENGTH:] == identity
 
 
+def recorded_stamp(headers: Mapping[str, str]) -> str:
+    return dict(parse_qsl(headers.get(EXTRA, ""))).get("stamp", "")
+
+
 def is_copy_of_file(headers: Mapping[str, str], info: FileInfo) -> bool:
     """Whether the object was copied from this file as it is now."""
-    if dict(parse_qsl(headers.get(EXTRA, ""))).get("stamp") != _stamp(info):
+    if recorded_stamp(headers) != stamp_of(info):
         return False
     record = _sound_record(headers)
     sums = etag_of(info), properties_of(info).get(CHECKSUM)  # the same bytes may have been uploaded in another way
@@ -209,7 +214,7 @@ def to_headers(info: FileInfo, md5: str = IN_PARTS, form: Form = FORMS[0]) -> di
         record |= _identity_fields(Identity.of(info))
     record["sum"] = _sum(record)
 
-    stamp = {"stamp": _stamp(info)}
+    stamp = {"stamp": stamp_of(info)}
     if form.is_packed:
         packed = urlsafe_b64encode(zlib.compress(urlencode(record).encode(), 9)).decode()
         return {"Content-Type": metadata.DEFAULT_TYPE, EXTRA: urlencode(stamp | {"packed": packed})}

@@ -37,6 +37,7 @@ class Version(NamedTuple):
     :ivar file: its name on the disk.  It is "" if there is no file: for a deletion, and for the marker of a folder.
     :ivar size: -1 for a deletion.
     :ivar length: of its line.  It is 0 for a file that was found without one.
+    :ivar moved_to: the key and the time of a later version, which has this one's bytes if its own file is gone.
     """
 
     time_us: int
@@ -45,6 +46,7 @@ class Version(NamedTuple):
     etag: str = ""
     offset: int = 0
     length: int = 0
+    moved_to: tuple[str, int] | None = None
 
     @property
     def is_deletion(self) -> bool:
@@ -60,7 +62,14 @@ def version_in(line: Line) -> tuple[str, Version] | None:
         case {"name": str(name), "time": int(time_us), "file": str(file), "size": int(size), "etag": str(etag)}:
             is_here = "/" not in name + file and "\0" not in file and file not in (".", "..")
             if is_here and 0 <= time_us < MAX_TIME_US:
-                return name, Version(time_us, file, size, etag, line.offset, line.length)
+                return name, Version(time_us, file, size, etag, line.offset, line.length, _moved_to(line, time_us))
+    return None
+
+
+def _moved_to(line: Line, time_us: int) -> tuple[str, int] | None:
+    match line.fields.get("moved_to"):
+        case [str(key), int(later_us)] if later_us > time_us:  # so no chain of moves is a loop
+            return key, later_us
     return None
 
 

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from dfs.client.backup.disk import index
 from dfs.client.backup.disk.index import Version
-from dfs.client.backup.disk.store import Store
+from dfs.client.backup.disk.store import Move, Store
 from dfs.client.backup.disk.tree import Found
 from dfs.client.backup.disk.uploads import Upload, Uploads
 from dfs.client.errors import ChunkUnreadable, FileNotFound
@@ -169,6 +169,14 @@ class Operations:
     def delete_object(self, **request: Any) -> Answer:
         self._session(True).store.delete(request["Key"])
         return {}
+
+    def move_objects(self, **request: Any) -> Answer:
+        """Rename objects, and give them new headers.  S3 has no such operation.  It is committed when it returns."""
+        moves = [
+            Move(each["Source"], each["Key"], {"headers": _kept(_lowered(each["Headers"]))})
+            for each in request["Moves"]
+        ]
+        return {"Moved": self._session(True).store.move(moves)}
 
     def create_multipart_upload(self, **request: Any) -> Answer:
         return {"UploadId": self._session(True).uploads.create(_lowered(request["Headers"]))}

@@ -12,6 +12,13 @@ So a file ``.dfs-new-TIME`` tells that a change was torn.  With a line it is fin
 writer next reads that directory.  A round that was cut short runs again, and so reads it.  A reader changes nothing,
 and finds the bytes wherever they are (tree.py).
 
+A *move* gives a file another name, and keeps the past true without a second copy.  Each step is synced:
+
+1. The new name gets its line.  While its file is missing, the name counts as missing.
+2. The line of the former name is written again, and now says which version has its bytes.
+3. The file is renamed.
+4. The former name gets the line of a deletion.  If that is torn, the next writer adds it.
+
 One process writes at a time, and one thread of it.  Everything here blocks, and raises DiskError.
 """
 
@@ -48,12 +55,30 @@ class Staged(NamedTuple):
     file: IDiskFile
 
 
+class Move(NamedTuple):
+    """A file that is to get another key.  ``details`` replace those of its line."""
+
+    source: str
+    key: str
+    details: Mapping[str, Any]
+
+
 @define(eq=False)
 class Batch:
     """The changes that are committed together, by their keys.  ``error`` is why that has failed."""
 
     changes: dict[str, Staged] = Factory(dict)
     error: DiskError | None = None
+
+
+@define
+class _Moves:
+    """The moves that are carried out together: their lines by directory, and their new paths and keys by the former."""
+
+    new_lines: dict[Directory, list[dict[str, Any]]] = Factory(dict)
+    former_lines: dict[Directory, list[dict[str, Any]]] = Factory(dict)
+    paths: dict[str, str] = Factory(dict)
+    keys: dict[str, str] = Factory(dict)
 
 
 class Store:
@@ -147,11 +172,7 @@ class Store:
         self.tree.trim()
         self.tree.may_forget = False  # a directory that is read anew would take a staged file for a torn one
         try:
-            *parts, name = key.split("/")
-            directory = self.tree.at("")
-            for part in parts:
-                directory = self.tree.child(directory, part) or self._make_directory(directory, part)
-
+            directory, name = self._make_directories(key)
             former = directory.latest(name)
             if former is None:
                 _check_name_count(directory)
@@ -165,6 +186,14 @@ class Store:
             self.batch.changes[key] = Staged(directory, name, version, details, file)
         finally:
             self.tree.may_forget = not self.batch.changes
+
+    def _make_directories(self, key: str) -> tuple[Directory, str]:
+        """The directory of a key, which is made if it is missing, and the rest of the key."""
+        *parts, name = key.split("/")
+        directory = self.tree.at("")
+        for part in parts:
+            directory = self.tree.child(directory, part) or self._make_directory(directory, part)
+        return directory, name
 
     def _free_name(self, directory: Directory, name: str, is_directory: bool) -> str:
         """The name on the disk for a new entry."""
@@ -247,6 +276,9 @@ class Store:
             if former and not former.length:  # it was found without a line, and needs one to be found in the past
                 rows.append(directory.versions[change.name].pop().fields(change.name))
             rows.append(change.version.fields(change.name) | dict(change.details))
+        self._append(directory, rows)
+
+    def _append(self, directory: Directory, rows: Iterable[Mapping[str, Any]]) -> None:
         for line in index.append(self._disk, self.tree.path(directory, names.INDEX), rows):
             told = index.version_in(line)
             assert told is not None
@@ -293,7 +325,7 @@ class Store:
             self._disk.rename(self.tree.path(directory, directory.index_name), path)
             directory.index_name = names.INDEX
         if not directory.incoming:
-            return
+            return self._end_moved(directory, directory.versions)
 
         torn = [
             name for name, versions in directory.versions.items() if incoming_name(versions[-1]) in directory.incoming
@@ -304,6 +336,84 @@ class Store:
             index.append(self._disk, path, [])  # a process that was killed may not have synced its lines
             self._finish([(directory, name) for name in torn])
         directory.incoming.clear()
+        self._end_moved(directory, directory.versions)
+
+    # ---- moving
+
+    def move(self, moves: Iterable[Move]) -> dict[str, str]:
+        """Rename files, durably.  Returns their new keys by their former ones.
+
+        A file stays if it is damaged, or if its new key has a file or does not fit the disk.
+        """
+        self.commit(self.batch)
+        self.tree.trim()
+        self.tree.may_forget = False
+        try:
+            plan = _Moves()
+            for move in moves:
+                try:
+                    self._plan_move(move, plan)
+                except DiskError as error:
+                    if error.errno not in (*BAD_NAME, errno.EMLINK):
+                        raise
+            self._carry_out(plan)
+            return plan.keys
+        except DiskError:
+            self.tree.forget()  # what was torn is settled when its directory is read again
+            raise
+        finally:
+            self.tree.may_forget = True
+
+    def _plan_move(self, move: Move, plan: _Moves) -> None:
+        source, source_name = self.tree.directory_of(move.source)
+        found = self.tree.present(source, source_name) if source else None
+        if source is None or found is None or not found.path or found.size != found.version.size:
+            return
+        fields = index.read_line(self._disk, self.tree.path(source, names.INDEX), found.version)
+        directory, name = self._make_directories(move.key)
+        if not fields or self.tree.present(directory, name):
+            return
+
+        former = directory.latest(name)
+        if former is None:
+            _check_name_count(directory)
+        file_name = (former and former.file) or self._free_name(directory, name, False)
+        time_us = max(self.new_time(former), found.version.time_us + 1000)
+        version = Version(time_us, file_name, found.size, found.version.etag)
+        directory.taken.add(names.folded(file_name, self._is_strict))
+
+        kept = {key: value for key, value in fields.items() if key != "moved_to"}
+        plan.new_lines.setdefault(directory, []).append(kept | version.fields(name) | dict(move.details))
+        plan.former_lines.setdefault(source, []).append(kept | {"moved_to": [move.key, time_us]})
+        plan.paths[found.path] = self.tree.path(directory, file_name)
+        plan.keys[move.source] = move.key
+
+    def _carry_out(self, plan: _Moves) -> None:
+        for directory, rows in plan.new_lines.items():
+            self._append(directory, rows)
+        self._sync_directories(self.held.path + each.path for each in plan.new_lines)
+        for directory, rows in plan.former_lines.items():
+            self._append(directory, rows)
+
+        for source, target in plan.paths.items():
+            self._disk.rename(source, target)
+        self._sync_directories(self.held.path + each.path for each in (*plan.new_lines, *plan.former_lines))
+
+        for directory, rows in plan.former_lines.items():
+            self._end_moved(directory, [each["name"] for each in rows])
+
+    def _end_moved(self, directory: Directory, candidates: Iterable[str]) -> None:
+        """Delete those of these names whose files were moved away."""
+        rows = []
+        for name in candidates:
+            latest = directory.versions[name][-1]
+            if latest.moved_to and not self._disk.exists(self.tree.path(directory, latest.file)):
+                deletion = Version(latest.moved_to[1])
+                self._make_past_directory(directory, deletion)
+                directory.taken.discard(names.folded(latest.file, self._is_strict))
+                rows.append(deletion.fields(name))
+        if rows:
+            self._append(directory, rows)
 
     # ---- the past
 

@@ -59,9 +59,13 @@ class Directory:
         return self.versions[name][-1] if name in self.versions else None
 
     def add(self, name: str, version: Version) -> None:
+        """Add a version.  A second line of the latest one takes the place of the first."""
         if name not in self.versions:
             self.order = None
-        self.versions.setdefault(name, []).append(version)
+        versions = self.versions.setdefault(name, [])
+        if version.moved_to and versions and versions[-1].time_us == version.time_us:
+            versions.pop()
+        versions.append(version)
 
 
 class Found(NamedTuple):
@@ -105,6 +109,19 @@ class Tree:
 
     def found(self, directory: Directory, name: str, number: int) -> Found | None:
         """Find the bytes of the version with this index.  None if they are gone.  A deletion is always found."""
+        version = holder = directory.versions[name][number]
+        found = self._under_own_name(directory, name, number)
+        while found is None and holder.moved_to:
+            key, time_us = holder.moved_to
+            other, other_name = self.directory_of(key)
+            times = [each.time_us for each in other.versions.get(other_name, ())] if other else []
+            if other is None or time_us not in times:
+                return None
+            holder = other.versions[other_name][times.index(time_us)]
+            found = self._under_own_name(other, other_name, times.index(time_us))
+        return found and Found(directory, version, found.path, found.size)
+
+    def _under_own_name(self, directory: Directory, name: str, number: int) -> Found | None:
         version, *later = directory.versions[name][number : number + 2]
         if not version.file:
             return Found(directory, version, "", version.size)

@@ -7,6 +7,7 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - A name is deleted only if the source has a record that it was: a row of the feed, or a difference of two snapshots.
   That a listing lacks it is never enough.  A record from before the target's first round counts only for the very file
   that an earlier mirror has copied (leftovers.py).
+- On a disk, the copies of renamed files are moved first (renames.py).
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
 - A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
   down as a whole does not take that state, so its round does not finish.
@@ -21,7 +22,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from attrs import evolve
 
@@ -29,8 +30,9 @@ from dfs.client.backup.options import Setup
 from dfs.client.backup.rounds import replay
 from dfs.client.backup.rounds.last_copies import LastCopies
 from dfs.client.backup.rounds.leftovers import PRUNE_HINT, find_leftovers, was_deleted
+from dfs.client.backup.rounds.renames import move_renamed
 from dfs.client.backup.target import census
-from dfs.client.backup.target.locations import Location, comparison, stored_entry
+from dfs.client.backup.target.locations import Location, comparison, directory_of, stored_entry
 from dfs.client.backup.target.marker import saved_marker
 from dfs.client.backup.target.state import DELETE, OWN_FILES, State
 from dfs.client.base import BaseClient
@@ -53,6 +55,9 @@ from dfs.health.words import count
 from dfs.protocol.messages import ChangeKind, Mirror, Moment
 from dfs.runtime.concurrency import batches, gather
 from dfs.runtime.locks import Semaphore, locked
+
+if TYPE_CHECKING:
+    from dfs.client.sync.s3 import ToMirror
 
 MAX_OWED = 1000
 """With more refused names than this something is wrong with the target, and the round does not finish."""
@@ -95,6 +100,7 @@ class Round:
         self._marker: dict[str, Any] = {}
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
+        self._moved = set[str]()  # the former paths of the copies that were renamed
         self._is_guarding = False  # a mass delete is held, or was in the last round
         self.owed = {} if retries else dict(state.owed)
         self.counts: Counter[str] = Counter()
@@ -147,17 +153,21 @@ class Round:
         for path in uncopied or ():
             self.owed.pop(path, None)
 
-        await self._count(changes)
+        def copies() -> AsyncIterator[Step]:
+            if uncopied is None or self.is_full:
+                listing = partial(stored_listing, self._source, self._folder)
+                return comparison(self._route, listing, self._location.listing, False).changes()
+            changed = _paths(uncopied, ChangeKind.PUT)
+            return self._compared(partial(_sorted, changed | retried.keys()), delete=False)
+
         vanished = self._vanished_in_gap if changes is None else partial(_sorted, _paths(changes, ChangeKind.DELETED))
+        if directory_of(self._location):
+            await self._move_renamed(vanished, copies())
+            vanished = partial(_without, vanished, self._moved)
+        await self._count(changes)
         held, allowed = await self._guard(vanished, events)
 
-        if uncopied is None or self.is_full:
-            listing = partial(stored_listing, self._source, self._folder)
-            copies = comparison(self._route, listing, self._location.listing, False).changes()
-        else:
-            changed = _paths(uncopied, ChangeKind.PUT)
-            copies = self._compared(partial(_sorted, changed | retried.keys()), delete=False)
-        allowed_copies = self._last_copies.allowed(self._only("copy", copies))
+        allowed_copies = self._last_copies.allowed(self._only("copy", copies()))
         await self._route.transfer(allowed_copies, self._ended, self._setup.observer.progress)
         if self.has_given_way:
             return
@@ -191,8 +201,9 @@ class Round:
         if self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds):  # the next round meets it again
             state = evolve(state, position=self._state.position, position_ms=self._state.position_ms)
         if self.held:
+            moved = census.Census(map(census.slot, self._moved))
             has_deleted = self._later is not None or not self.is_mass_delete
-            kept = found if has_deleted else found | census.decode(state.census)
+            kept = found if has_deleted else found | (census.decode(state.census) - moved)
             state = evolve(state, census=census.encode(kept), census_at=0)
             return evolve(state, is_holding=True, peak=peak[0], peak_ms=peak[1])
         if self._later is not None:
@@ -282,6 +293,16 @@ class Round:
                 yield step
 
     # ---- copies and deletes
+
+    async def _move_renamed(self, vanished: Paths, copies: AsyncIterator[Step]) -> None:
+        """Rename the copies of renamed files.  One whose delete is held stays, because it is not that file's return."""
+        if self._state.mass_delete_at > self._mirror.confirmed:
+            since = await self._changes(self._state.mass_delete_at)
+            vanished = partial(_sorted, _paths(since or {}, ChangeKind.DELETED))
+        route = cast("ToMirror", self._route)
+        moved = await move_renamed(route, self._looked_up(vanished, self._location.lookup), copies)
+        self._moved = set(moved)
+        self.counts.update(files=len(moved), deleted=len(moved))
 
     def _ended(self, end: Ended) -> None:
         path = end.name.removeprefix(self._folder)

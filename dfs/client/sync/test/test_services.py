@@ -296,7 +296,7 @@ class ProfileTests(ServiceCase):
     def test_objects_of_0_5_0(self):
         """They are not copied again, and come back with their tags and headers, also if the service unpacks them."""
         self.store({"packed": (PACKED, {f"{S3}content-encoding": "gzip"} | TAGGED)})
-        stamp = objects._stamp(self.do(self.fs.stat("a/packed")))
+        stamp = objects.stamp_of(self.do(self.fs.stat("a/packed")))
         headers = {
             "content-type": "text/x-mine", "content-encoding": "gzip", "cache-control": "no-cache",
             "x-amz-meta-mtime": "0.000000005", "x-amz-meta-who": "me",

@@ -49,6 +49,10 @@ class StoreCase(SynchronousTestCase):
                 self.s3.put_object(Key=key, Headers={RECORD: content.hex(), "Expires": "0"}, **self.body(content))
         self.store.commit(self.store.batch)
 
+    def move(self, keys):
+        moves = [{"Source": old, "Key": new, "Headers": {RECORD: self.read(old).hex()}} for old, new in keys.items()]
+        return self.s3.move_objects(Moves=moves)["Moved"]
+
     def use_daily(self, days, keep_days=30):
         for _ in range(days):
             self.now += DAY
@@ -217,6 +221,32 @@ class PullTests(StoreCase):
             self.change(self.CHANGES)
             self.assertEqual((self.files(), self.on_disk()), (after, after))
             self.assertEqual((self.history("d/replaced")[-1], self.history("d/deleted")), (b"old", [b"gone"]))
+
+    def test_move(self):
+        """A moved file always has one of its names, and its past.  A writer leaves it exactly one."""
+        keys = {"d/replaced": "e/f/moved", "d/deleted": "d/other"}
+        for _ in self.pulled_at_each_step(lambda: self.change(self.BEFORE), lambda: self.move(keys)):
+            for writes in False, True:
+                self.open(writes)
+                found = self.files()
+                for old, new in keys.items():
+                    self.assertEqual({found.get(old), found.get(new)} - {None}, {self.BEFORE[old]})
+                    self.assertEqual(self.history(old), [self.BEFORE[old]])
+            self.assertEqual(self.on_disk(), found)
+            self.move({old: new for old, new in keys.items() if old in found})
+            self.assertEqual(self.files(), {keys.get(key, key): each for key, each in self.BEFORE.items()})
+
+    def test_past_of_moved_file(self):
+        """The former name keeps its bytes through further moves and changes, until its own time is over."""
+        self.change({"a": b"1"})
+        for old, new in ("a", "d/b"), ("d/b", "a"), ("a", "c"):
+            self.assertEqual(self.move({old: new}), {old: new})
+        self.use_daily(1, keep_days=1)
+        self.change({"c": b"2", "a": b"3"})
+        self.assertEqual(self.move({"a": "c"}), {})
+        self.assertEqual((self.history("a"), self.history("d/b")), ([b"3", b"1", b"1"], [b"1"]))
+        self.use_daily(3, keep_days=1)
+        self.assertEqual((self.history("a"), self.history("d/b"), self.history("c")), ([b"3"], [], [b"2"]))
 
     def test_durable(self):
         """What was committed lies under its name after a pull, without any repair."""

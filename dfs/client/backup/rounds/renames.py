@@ -1,0 +1,50 @@
+"""Renames the copies of renamed files on a disk, so that they are not sent again and need no space twice.
+
+The feed does not say which delete and which new name belong together.  But a copy has a stamp of its file's bytes, time
+and properties.  So a copy whose name has vanished is moved to a new name whose file has that stamp.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING
+
+from dfs.client.backup.target import census
+from dfs.client.sync import objects
+from dfs.client.sync.compare import BATCH_NAMES, Change, Listing, Step
+from dfs.runtime.concurrency import batches
+
+if TYPE_CHECKING:
+    from dfs.client.sync.s3 import ToMirror
+
+MAX_VANISHED = 1_000_000
+"""So many vanished names are kept in memory.  Further renamed files are sent again."""
+
+
+async def move_renamed(route: ToMirror, vanished: Listing, steps: AsyncIterator[Step]) -> dict[str, str]:
+    """Move the copies, and return their new paths by their former ones.  Raises DFSError.
+
+    :param vanished: the copies, with their headers, whose names the source has deleted.
+    :param steps: a comparison of the source and the target.  It is read only if there is such a copy.
+    """
+    by_stamp = defaultdict[str, list[str]](list)
+    count = 0
+    async for path, entry in vanished:
+        if census.is_file(path) and (stamp := route.stamp_of(path, entry)):
+            by_stamp[stamp].append(path)
+            if (count := count + 1) == MAX_VANISHED:
+                break
+
+    async def pairs() -> AsyncIterator[tuple[str, Change]]:
+        async for step in steps:
+            assert isinstance(step, Change) and step.entry.info is not None
+            is_new_name = step.former is None and census.is_file(step.path)
+            if is_new_name and (paths := by_stamp.get(objects.stamp_of(step.entry.info))):
+                yield paths.pop(), step
+
+    moved: dict[str, str] = {}
+    if by_stamp:
+        async for batch in batches(pairs(), BATCH_NAMES):
+            moved |= await route.move(batch)
+    return moved

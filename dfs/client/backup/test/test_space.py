@@ -1,0 +1,56 @@
+"""A disk that is short of space: renamed files need none, and a full one can be freed."""
+
+from functools import partial
+from operator import itemgetter
+
+from dfs.client.backup import calls
+from dfs.client.backup.options import Setup
+from dfs.client.backup.test.test_removable import UsbCase
+
+
+class SpaceCase(UsbCase):
+    def first_time(self, address):
+        self.out.truncate(0)
+        self.out.seek(0)
+        self.mirror(f"times {address}")
+        return min(each.partition('"')[0] for each in self.out.getvalue().split('"at": "')[1:])
+
+    def rename(self, prefix):
+        for path in self.tree("a/"):
+            self.do(self.fs.rename(f"a/{path}", f"a/{prefix}{path}"))
+
+
+class RenameTests(SpaceCase):
+    def test_plain(self):
+        """Renamed files are neither sent nor held, even if they are all that the folder has."""
+        self.round()
+        self.rename("d/")
+        self.assertEqual(itemgetter("files", "bytes", "held_deletes")(self.round()), (3, 0, 0))
+        self.assertEqual(self.on_disk("d/old"), b"old")
+        self.mirror("check m /mnt/usb/backup")
+
+    def test_encrypted(self):
+        """That holds for an encrypted disk too, and both the present and the past come back."""
+        self.patch(calls, "Setup", partial(Setup, drives=self.socket))
+        self.do(self.fs.mirrors.remove("m"))
+        self.mirror(f"add e --all --to /mnt/usb/backup --backup-key {self.mktemp()}")
+        before = self.tree("a/")
+        self.mirror("run e --once")
+        for prefix in "d/", "e/":
+            self.world.run(2.0)
+            self.rename(prefix)
+            self.assertEqual(itemgetter("files", "bytes")(self.mirror("run e --once")), (3, 0))
+        self.assertNotIn(b"kept", self.on_disk("a/e/d/kept"))
+        self.mirror("restore e/a dfs:b")
+        self.mirror(f"restore e/a dfs:c --at {self.first_time('e/a')}")
+        self.assertEqual((self.tree("b/"), self.tree("c/")), (self.tree("a/"), before))
+
+    def test_held_file_under_another_name(self):
+        """The copy of a file whose delete is held keeps its name."""
+        self.round()
+        self.do(self.fs.rename("a/old", "b/old"))
+        self.delete("kept", "gone")
+        self.round(1)
+        self.do(self.fs.rename("b/old", "a/found"))
+        self.assertEqual(self.round(1)["held_deletes"], 3)
+        self.assertEqual(self.on_disk("old"), b"old")
