@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from collections.abc import Sequence
 from contextlib import nullcontext
@@ -28,21 +29,25 @@ from dfs.cli.mirror.clusters import (
     transfer_flags,
 )
 from dfs.cli.mirror.key_file import read_key
-from dfs.cli.mirror.records import check_scope
 from dfs.cli.output import Bar, count, print_json, printable, show_time
 from dfs.cli.sync import Printer
 from dfs.client.api import Client
 from dfs.client.backup.options import (
     Setup,
+    is_directory,
     names_mirror,
     prefix_of,
 )
 from dfs.client.backup.restore import folder as recover
 from dfs.client.backup.restore.all_buckets import restore_all
+from dfs.client.backup.restore.local import restore_locally
 from dfs.client.backup.restore.lost_files import restore_lost
 from dfs.client.backup.restore.times import copy_times
+from dfs.client.errors import FileExists
+from dfs.client.many_files.many import Ended
 from dfs.client.past.times import show_time as show_local_time
 from dfs.client.sync.options import SCHEME, TransferOptions
+from dfs.disk.real import RealDisk
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import REPLICATION
@@ -51,6 +56,7 @@ from dfs.runtime.settings import Settings
 EXAMPLES = """examples:
   dfs mirror restore cloud --lost                                         the files that cannot be read
   dfs mirror restore cloud/photos/2026/a.jpg dfs:found --at 2d            one file or folder, as of a time
+  dfs mirror restore /mnt/usb/photos/2026 ./found --backup-key backup.key   to this machine, without a cluster
   dfs mirror restore s3://backup/photos dfs:photos                        one bucket
   dfs mirror restore s3://backup --all --backup-key backup.key            everything"""
 IN_THE_TRASH = "The trash or the history may still keep the damaged files. `dfs fsck` says how to erase them."
@@ -58,6 +64,19 @@ KEYS_WORK = "The S3 keys of users work as before, and so do those from DFS_ACCES
 NEW_KEYS = """In a new cluster, two kinds of key must be replaced:
   a `login1:` line: `dfs user key NAME` prints a new one
   the key that `dfs login --s3` printed for admin: that command prints the new one"""
+
+
+class _RestorePrinter(Printer):
+    """A Printer that also remembers the files which were left alone, because another file has their name."""
+
+    taken = 0
+    first_taken = ""
+
+    def ended(self, end: Ended) -> None:
+        super().ended(end)
+        if isinstance(end.error, FileExists):
+            self.taken += 1
+            self.first_taken = self.first_taken or end.name
 
 
 def _key(options: argparse.Namespace) -> BackupKey | None:
@@ -86,15 +105,26 @@ async def promote(client: Client, options: argparse.Namespace, settings: Setting
 
 
 async def restore(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
-    printer = Printer(options.json, bar)
+    printer = _RestorePrinter(options.json, bar)
     setup, options.target = await setup_of(options, settings, runtime, printer).for_copy(options.target)
     if options.lost:
         return await _restore_lost(options, setup, printer)
     if options.all:
         return await _restore_all(options, setup, printer)
-    done = await recover.restore(
-        setup, options.target, options.folder, options.force, options.at, options.without_locks, _key(options)
-    )
+    key = _key(options)
+    if is_directory(options.folder):
+        done = await restore_locally(setup, options.target, RealDisk(), options.folder, options.force, options.at, key)
+    else:
+        done = await recover.restore(
+            setup, options.target, options.folder, options.force, options.at, options.without_locks, key
+        )
+
+    counts = printer.tally.counts
+    are_all_taken = 0 < printer.taken == counts["failed"] + counts["files"] + counts["skipped"]
+    if are_all_taken and not options.json:
+        others = f"and {count(printer.taken - 1, 'other file')} exist" if printer.taken > 1 else "exists"
+        printer.say(f"Nothing was restored, because {printer.first_taken} {others}.")
+        return printer.tally.code()
     time = "" if done.time_ms is None else f" as of {show_time(done.time_ms)}"
     is_complete = done.is_complete and not printer.tally.code()
     title = printable(f"{done.folder}{time} to {options.folder}") + ("" if is_complete else ", not complete")
@@ -169,6 +199,16 @@ def _address(text: str) -> str:
     return folder if text.endswith("/") else folder.removesuffix("/")
 
 
+def _destination(text: str) -> str:
+    """Check the folder that gets the files, for argparse.  One of this machine becomes an absolute path."""
+    if text.startswith(SCHEME):
+        return parse_folder(text)
+    if text.partition("/")[0] not in ("", ".", "..") or not text:
+        hint = f"write {SCHEME}FOLDER for a folder of the cluster, or ./FOLDER for one of this machine"
+        raise UsageError(f"{text!r} does not say where the folder is", hint)
+    return os.path.abspath(text)
+
+
 def _promote_flags(parser: Parser) -> None:
     parser.add_argument("folder", type=parse_folder, help=f"the copy in this cluster, as {SCHEME}FOLDER")
     parser.add_argument("--keep-newer", action="store_true", help="keep what changed after the last finished round")
@@ -179,8 +219,8 @@ def _restore_flags(parser: Parser) -> None:
     parser.epilog = EXAMPLES
     add = parser.add_argument
     add("target", metavar="copy", type=_address, help="the name or the target of a mirror; /PATH may follow")
-    text = f"the folder of this cluster that gets it, as {SCHEME}FOLDER, unless --all or --lost is given"
-    add("folder", nargs="?", type=parse_folder, help=text)
+    text = f"where the files go: {SCHEME}FOLDER in this cluster, or ./FOLDER on this machine; not with --all"
+    add("folder", nargs="?", type=_destination, help=text)
     add("--lost", action="store_true", help="restore only the files that cannot be read, and check their digests")
     add("--all", action="store_true", help="restore all buckets of a mirror that was added with --all")
     add(
@@ -209,8 +249,15 @@ def _check_restore(options: argparse.Namespace) -> None:
         }
         if flag := next(filter(others.get, others), ""):
             raise UsageError(f"{flag} does not go with --lost", "--lost changes nothing but the bytes of lost files")
-    if not options.lost or (options.all and options.folder):
-        check_scope(options, f"{SCHEME}photos")
+    if options.all and options.folder:
+        raise UsageError("--all restores each bucket under its own name", "leave the folder out, or name one bucket")
+    if not (options.all or options.lost or options.folder):
+        hint = f"add a folder such as {SCHEME}docs/found or ./found. To restore every bucket, give --all"
+        raise UsageError("say where to put the files", hint)
+    is_local = is_directory(options.folder or "")
+    if is_local and (options.lost or options.without_locks):
+        flag = "--lost" if options.lost else "--without-locks"
+        raise UsageError(f"{flag} works only in a cluster", f"leave it out, or name a folder as {SCHEME}FOLDER")
     if options.rights and not options.all:
         raise UsageError("--rights works only with --all", "the copy of one bucket has no users")
     if options.first and not options.all:
@@ -218,7 +265,7 @@ def _check_restore(options: argparse.Namespace) -> None:
     if options.old_keys and not (options.at and options.backup_key and options.rights):
         raise UsageError("--old-keys works only with --at, --backup-key and --rights", "")
     read_service_keys(options)
-    check_sides(options, "--from FILE", may_be_one=options.at is not None or options.all or options.lost)
+    check_sides(options, "--from FILE", may_be_one=options.at is not None or options.all or options.lost or is_local)
 
 
 def _times_flags(parser: Parser) -> None:

@@ -11,11 +11,12 @@ from twisted.logger import Logger
 from dfs.client import logins
 from dfs.client.backup import stored
 from dfs.client.backup.check import check
-from dfs.client.backup.options import Connect, MirrorOptions, Setup, check_logins
+from dfs.client.backup.options import Connect, MirrorOptions, Setup, check_logins, is_directory
 from dfs.client.backup.probe import probe
 from dfs.client.backup.prune import prune
 from dfs.client.backup.restore.all_buckets import Ready, restore_all
 from dfs.client.backup.restore.folder import restore
+from dfs.client.backup.restore.local import restore_locally
 from dfs.client.backup.restore.lost_files import restore_lost
 from dfs.client.backup.restore.times import copy_times
 from dfs.client.backup.restore.trial import try_restore
@@ -189,7 +190,11 @@ async def restore_folder(
 ) -> RestoreResult:
     with as_dfs_errors():
         setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
-        done = await restore(setup, copy, folder, key=_parsed(key), **options)
+        if is_directory(folder):
+            force, at = options["force"], options["at"]
+            done = await restore_locally(setup, copy, context.disk, folder, force, at, _parsed(key))
+        else:
+            done = await restore(setup, copy, folder, key=_parsed(key), **options)
     return RestoreResult(done.time_ms, 0, 0, recorder.failures + done.is_torn, done.missing)
 
 

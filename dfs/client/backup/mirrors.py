@@ -221,7 +221,7 @@ class Mirrors(MirrorTargets):
         ``is_complete`` of the result.  The other parameters are those of :meth:`restore_all`.
 
         :param copy: the target of a mirror of one bucket, or ``TARGET/BUCKET``.  A path within it may follow.
-        :param folder: ``dfs:FOLDER``, which gets the files.
+        :param folder: ``dfs:FOLDER``, or the absolute path of a folder of this machine.  It gets the files.
         :param without_locks: go on although the bucket had object lock, and this folder does not lock new files.
         """
         from dfs.client.backup import calls

@@ -268,18 +268,22 @@ class LocalFolder:
 
     async def __call__(self, info: FileInfo) -> str:
         """The local path for a file, with its folder made.  Raises LocalFileError."""
+        mode = info.properties.mode if is_marker(info) and info.properties else 0
+        return await self.path_of(info.name, is_marker(info), mode)
+
+    async def path_of(self, name: str, is_folder: bool = False, mode: int = 0) -> str:
+        """The same for a name.  With ``is_folder`` it is that of a folder's marker, which has this ``mode``."""
         path = self._out
-        if not (is_marker(info) and info.name == under(self._prefix)):
-            relative = relative_path(info.name[:-1] if is_marker(info) else info.name, self._prefix)
+        if not (is_folder and name == under(self._prefix)):
+            relative = relative_path(name[:-1] if is_folder else name, self._prefix)
             await self._names.claim(relative)
             path = posixpath.join(self._out, relative)
-        folder = path if is_marker(info) else posixpath.dirname(path)
+        folder = path if is_folder else posixpath.dirname(path)
         if folder not in self._known:
             try:
-                mode = info.properties.mode if is_marker(info) and info.properties else 0
                 await self._threads.run(self._make, folder, mode)
             except DiskError as error:
-                raise LocalFileError(f"cannot make the folder of {info.name!r}: {error}", "check --out") from error
+                raise LocalFileError(f"cannot make the folder of {name!r}: {error}", "check --out") from error
             if len(self._known) >= MAX_KNOWN_FOLDERS:
                 self._known.clear()
             self._known[folder] = None

@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from datetime import datetime
 from functools import partial
 from io import BytesIO
+from math import inf
 from typing import Any, TypeVar
 
 from attrs import evolve, frozen
@@ -462,13 +463,19 @@ class Bucket:
                 return True
         return False
 
-    async def read(self, path: str, version: str = "") -> tuple[bytes, Entry]:
-        """Fetch a small object whole.  Its time has whole seconds, or is 0.  Raises FileNotFound."""
+    async def read(self, path: str, version: str = "", limit: float = inf) -> tuple[bytes, Entry]:
+        """Fetch a small object whole.  Its time has whole seconds, or is 0.  Raises FileNotFound.
+
+        :param limit: an object of more bytes is not fetched, and its content is given as empty.
+        """
         at = self.at(path, version)
 
         # No tuple: a listing waits for this, and Python 3.11's anext() with a default takes one for several arguments.
         def read() -> Any:
             answer = self.service.client.get_object(**at)
+            if answer.get("ContentLength", 0) > limit:
+                answer["Body"].close()
+                return answer | {"Body": b""}
             return answer | {"Body": bytes(answer["Body"].read())}
 
         found = await self.service.request(read)

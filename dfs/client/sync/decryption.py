@@ -84,6 +84,11 @@ class Decryption:
         self._unread = self._unread[len(content) :]
         self.done += len(content)
 
+    def seek(self, offset: int) -> None:
+        """Have the next read begin at this offset."""
+        self._unread = b""
+        self.done = offset
+
     def _decrypt(self, first: int, count: int) -> list[bytes]:
         self._download.seek(self._head_size + first * age.SEALED_CHUNK)
         try:

@@ -115,6 +115,7 @@ class BackupTest:
     :ivar is_of_all: all files were read, and not a sample.
     :ivar stamp, at_ms: when the cluster stored it.  In a request, ``stamp`` is that of the test which was stored when
         this one began.
+    :ivar next_name, next_offset: the file and the byte in it at which the next weekly test goes on.
     """
 
     files: U64 = 0
@@ -123,6 +124,8 @@ class BackupTest:
     is_of_all: bool = False
     stamp: U64 = 0
     at_ms: U64 = 0
+    next_name: Annotated[Name, Since(LEVEL_10)] = ""
+    next_offset: Annotated[U64, Since(LEVEL_10)] = 0
 
 
 @record

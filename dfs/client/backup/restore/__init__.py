@@ -1,6 +1,7 @@
 """Restores from a mirror's copy.  Each finds and checks the backup key with dfs.client.backup.target.keys.
 
 folder       restores one file or folder; promotes a copy in a cluster
+local        restores one file or folder into a folder of this machine, without a cluster
 all_buckets  restores all buckets and users
 users        restores the users, groups, policies and keys
 gate         keeps users who come back early out of the buckets that are not finished

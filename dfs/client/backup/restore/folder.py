@@ -336,8 +336,7 @@ async def fetch(
                 ended(Ended(prefix + step.path, "", step.entry.size, True, None))
             elif step.former and not force:
                 others += census.is_file(step.path)
-                taken = FileExists("another file has this name", "--force replaces it")
-                ended(Ended(prefix + step.path, "", 0, False, taken))
+                ended(Ended(prefix + step.path, "", 0, False, name_is_taken()))
             else:
                 newest_ms = max(newest_ms, written_ms(step.entry))
                 yield step
@@ -349,6 +348,10 @@ async def fetch(
     steps = comparison(route, lambda: inventory.count(listing_of(location, only)), stored, delete=True).changes()
     await route.transfer(wanted(repair.without_lost(steps)), ended, progress)
     return Fetched(failures, inventory.missing(), others, await is_torn(copy, state, newest_ms))
+
+
+def name_is_taken() -> FileExists:
+    return FileExists("another file has this name", "--force replaces it, or name another folder to keep both")
 
 
 def written_ms(entry: Entry) -> int:

@@ -7,7 +7,7 @@ few, then one for each hour of the last day, and one for each day before.  Snaps
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 
 from attrs import evolve
 
@@ -93,9 +93,11 @@ async def _hidden_times(setup: Setup, copy: str, every: bool, key: BackupKey | N
 
 def _time_of(state: State) -> int:
     """The time of a copy.  That of all buckets is as old as the oldest that lags, and 0 if one has no copy yet."""
-    if state.folder != ALL_BUCKETS:
-        return state.position_ms
-    return min([state.position_ms, *(Catalog.of(state, "").lagging or {}).values()])
+    lagging = None
+    if state.folder == ALL_BUCKETS:
+        with suppress(StateDamaged):  # a restore of that state says so, and the other states must be listed
+            lagging = Catalog.of(state, "").lagging
+    return min([state.position_ms, *(lagging or {}).values()])
 
 
 def _saved_at(saved_ms: int, state: State) -> CopyTime:

@@ -16,7 +16,7 @@ from attrs import evolve, field, frozen
 from dfs.client.backup.options import Setup, check_can_encrypt, check_location, is_directory, prefix_of
 from dfs.client.backup.source.lost import Read
 from dfs.client.backup.target.descent import lineage_of
-from dfs.client.backup.target.state import FENCE, OWN_FILES, STATE, State, decode, decrypt, encrypt
+from dfs.client.backup.target.state import FENCE, MAX_STATE, OWN_FILES, STATE, State, decode, decrypt, encrypt
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadName, DFSError, FileExists, FileNotFound, Unavailable
 from dfs.client.folders import under
@@ -49,6 +49,14 @@ class Site(NamedTuple):
     cluster: str
     top_folder: str
     title: str
+
+
+class OpenFile(NamedTuple):
+    """A file of a copy that is being read.  Its last ``read`` raises DFSError if the bytes are wrong."""
+
+    read: Read
+    size: int
+    properties: Properties
 
 
 def comparison(
@@ -93,16 +101,24 @@ class FolderLocation:
         return await stored_entry(self.client, self.prefix, path)
 
     @asynccontextmanager
-    async def reading(self, path: str, listed: Entry) -> AsyncIterator[Read]:
-        """Open a file of the copy, to read it from its beginning."""
+    async def reading(self, path: str, listed: Entry, offset: int = 0) -> AsyncIterator[Read]:
+        """Open a file of the copy, to read it from ``offset`` on."""
         async with await self.client.open(self.prefix + path) as file:
+            file.seek(offset)
             yield file.read
+
+    @asynccontextmanager
+    async def opened(self, path: str, listed: Entry) -> AsyncIterator[OpenFile]:
+        """Open a file of the copy, to read it whole with its properties."""
+        async with await self.client.open(self.prefix + path) as file:
+            yield OpenFile(file.read, file.size, file.info.properties or Properties())
 
     async def load(self) -> State | None:
         try:
             async with await self.client.open(self.prefix + STATE) as file:
                 info = file.info
-                return decode(await file.read_range(0, file.size), self.title, str(info.file_id), info.last_change_ms)
+                content = await file.read_range(0, file.size) if file.size <= MAX_STATE else b""
+                return decode(content, self.title, str(info.file_id), info.last_change_ms)
         except FileNotFound:
             return None
 
@@ -226,17 +242,26 @@ class BucketLocation:
             return Entry(-1)  # like no file, so the copy or the delete is tried, and fails for this name alone
 
     @asynccontextmanager
-    async def reading(self, path: str, listed: Entry) -> AsyncIterator[Read]:
+    async def reading(self, path: str, listed: Entry, offset: int = 0) -> AsyncIterator[Read]:
+        from dfs.client.sync.s3 import open_download
+
+        async with open_download(self.bucket, self.encryption, self.setup.transfer, path, listed, offset) as download:
+            yield partial(self.bucket.service.request, download.read)
+
+    @asynccontextmanager
+    async def opened(self, path: str, listed: Entry) -> AsyncIterator[OpenFile]:
+        from dfs.client.sync.objects import to_properties
         from dfs.client.sync.s3 import open_download
 
         async with open_download(self.bucket, self.encryption, self.setup.transfer, path, listed) as download:
-            yield partial(self.bucket.service.request, download.read)
+            properties = to_properties(download.headers, download.tags, listed)
+            yield OpenFile(partial(self.bucket.service.request, download.read), download.size, properties)
 
     async def load(self, version: str = "") -> State | None:
         from dfs.client.sync.bucket import GATEWAY_ID
 
         try:
-            content, found = await self.bucket.read(STATE, version)
+            content, found = await self.bucket.read(STATE, version, MAX_STATE)
         except FileNotFound:
             return None
         can_be_promoted = GATEWAY_ID.fullmatch((found.headers or {}).get("x-amz-id-2", ""))

@@ -1,9 +1,14 @@
-"""Draws the files that a test of a backup reads: at random, and bounded in number and in bytes.  Pure."""
+"""Chooses what a test of a backup reads.  Pure.
+
+A Sample is drawn at random, and soon finds what hits many files.  A Stretch goes on where the last one has ended, so
+that in time every byte is read.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import heapq
+from collections.abc import Iterator
 from typing import Generic, TypeVar
 
 T = TypeVar("T")
@@ -11,7 +16,12 @@ T = TypeVar("T")
 MAX_FILES = 100
 MAX_BYTES = 256 << 20
 MAX_OF_FILE = 32 << 20
-"""Of a longer file, only so many bytes are read."""
+"""Of a longer file, a sample has only so many bytes.  A stretch has it in parts of this length."""
+
+STRETCHES = 52
+"""So many stretches cover all files, unless the bounds cut them short."""
+
+MAX_STRETCH_FILES = 50_000
 
 
 class Sample(Generic[T]):
@@ -42,6 +52,37 @@ class Sample(Generic[T]):
                 left -= length
                 files.append(file)
         return files
+
+
+class Stretch(Generic[T]):
+    """The next files in order, from a given one on.  Every file is offered, in the order of the keys.
+
+    :param start: the key of the first file.
+    :param offset: how many bytes of that one an earlier stretch has had.
+    """
+
+    def __init__(self, start: tuple[str, str], offset: int) -> None:
+        self._start = start
+        self._offset = offset
+        self._ahead: list[tuple[T, int, int]] = []  # file, offset and size; one more than a stretch may have
+        self._files = self._bytes = 0
+
+    def offer(self, key: tuple[str, str], file: T, size: int) -> None:
+        self._files += 1
+        self._bytes += size
+        if key >= self._start and len(self._ahead) <= MAX_STRETCH_FILES:
+            offset = self._offset if key == self._start and self._offset < size else 0
+            self._ahead.append((file, offset, size))
+
+    def parts(self) -> Iterator[tuple[T, int, bool]]:
+        """Each part that lies ahead: its file, its offset, and whether it is still within this stretch."""
+        files_left = min(max(MAX_FILES, -(-self._files // STRETCHES)), MAX_STRETCH_FILES)
+        bytes_left = max(MAX_BYTES, -(-self._bytes // STRETCHES))
+        for file, first, size in self._ahead:
+            for offset in range(first, max(size, 1), MAX_OF_FILE):
+                yield file, offset, files_left > 0 and bytes_left > 0
+                bytes_left -= length_to_read(size - offset)
+            files_left -= 1
 
 
 def length_to_read(size: int) -> int:

@@ -28,6 +28,7 @@ FENCE = ".dfs-mirror.fence"
 OWN_FILES = (STATE, FENCE)
 FORMAT = 1
 ENCRYPTED_FORMAT = 2
+MAX_STATE = 64 << 20  # bytes; a longer file counts as damaged, and is not read
 DELETE = -1  # in place of a size in ``owed``
 
 _ADDED = {
@@ -183,7 +184,7 @@ def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> Sta
             raise ValueError("the position has no run")
         if state.marker:
             properties_in(state.marker)
-    except (ValueError, TypeError, KeyError) as error:
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise StateDamaged(f"{where}{STATE} is damaged", _DAMAGED_HINT, 6) from error
     return state
 
@@ -213,5 +214,5 @@ def decrypt(data: bytes, key: MirrorKey, place: str, where: str) -> bytes:
             if found["key"] != key.id:  # only now, because the id may be all that is damaged
                 raise wrong_key(where) from None
             raise
-    except (ValueError, TypeError, KeyError, Inauthentic) as error:
+    except (ValueError, TypeError, KeyError, RecursionError, Inauthentic) as error:
         raise StateDamaged(f"{where}{STATE} is damaged, or somebody has changed it", _DAMAGED_HINT, 6) from error

@@ -141,7 +141,7 @@ class FolderTests(MirrorCase):
         self.assertEqual(self.status().test_problem, "")
 
     def test_long_file(self):
-        """Only the beginning of a long file is read."""
+        """A long file is read in parts."""
         self.patch(sample, "MAX_OF_FILE", 2)
         self.round()
         self.assertEqual(self.status().test_problem, "")
@@ -242,6 +242,26 @@ class UsbTests(UsbCase):
         self.patch(check, "_check_folder", pull_first)
         self.assertRaises(Unavailable, self.mirror, "check m /mnt/usb/backup")
         self.assertEqual(self.status().test_problem, "")
+
+
+class StretchTests(UsbCase):
+    @slow
+    def test_every_byte(self):
+        """Each test goes on where the last has stopped, so damage at the end of a long file is found in time."""
+        self.patch(spot_check, "READ_LENGTH", 4)
+        self.patch(sample, "MAX_OF_FILE", 4)
+        self.patch(sample, "MAX_BYTES", 8)
+        self.put("long", content=bytes(16))
+        self.round()
+        self.disk.flip_bits("/mnt/usb/backup/long", 15)
+        shorten_the_week(self)
+        tests = []
+        for _ in range(4):
+            self.round()
+            test = self.do(self.fs.mirrors.find("m")).details.test
+            tests.append((test.next_name, test.next_offset, test.example))
+            self.world.run(WEEK)
+        self.assertEqual(tests, [("a/long", 0, ""), ("a/long", 8, ""), ("a/old", 0, "a/long"), ("", 0, "a/long")])
 
 
 class ServiceTests(ServiceCase):

@@ -87,7 +87,7 @@ def _after_test(state: Transaction, former: m.BackupTest | None, test: m.BackupT
         if test.stamp != former.stamp:
             return former
         if former.wrong and not test.wrong:
-            test = former
+            test = evolve(former, next_name=test.next_name, next_offset=test.next_offset)
     return evolve(test, stamp=state.stamp(), at_ms=state.wall_ms())
 
 
