@@ -8,10 +8,11 @@ from dfs.client.admin.invitations import hosts_of
 from dfs.client.api import connect
 from dfs.client.errors import FileNotFound, PermissionDenied, Unavailable
 from dfs.client.logins import Login
+from dfs.protocol.messages import NodeInfo
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.serve.machine import Machine
+from dfs.serve.machine import Machine, ServeOptions
 from dfs.serve.record import MachineConfig
 
 REQUEST_TIMEOUT = 10.0
@@ -24,6 +25,19 @@ UNREACHABLE = (
 
 class InvitationRefused(CommandFailed):
     """The invitation was used already or has expired.  Another one may work."""
+
+
+def _check_encryption(options: ServeOptions, nodes: Collection[NodeInfo]) -> None:
+    """Raise CommandFailed if this machine would be the only one to keep the cluster's key and files unencrypted."""
+    disks = [node.disk for node in nodes if node.disk is not None]
+    is_cluster_encrypted = bool(disks) and all(disk.encrypted for disk in disks)
+    if is_cluster_encrypted and options.disk_keys is None and not options.is_encrypted_below:
+        raise CommandFailed(
+            "the disks of that cluster are encrypted, but this machine has no disk key",
+            "make one with `dfs disk-key create FILE`, and join with --disk-key-file FILE. "
+            "If these disks are on dm-crypt, set DFS_DISK_IS_ENCRYPTED=yes instead. The invitation is still valid",
+            2,
+        )
 
 
 async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collection[str] | None = None) -> None:
@@ -47,6 +61,7 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
         async with connect(login.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=login) as client:
             is_reached = True
             members = await client.membership.members()
+            _check_encryption(machine.options, await client.operator.nodes())
             key, free_name = await client.membership.join(machine.name)
     except Unavailable as error:
         if is_reached:

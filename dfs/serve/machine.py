@@ -72,6 +72,7 @@ class ServeOptions:
     :ivar site: the rack of the chunk servers, or "".
     :ivar hints: addresses of members on other machines, for when those have moved.
     :ivar disk_keys: new disks are encrypted with these, and the cluster's key is sealed on all disks.
+    :ivar is_encrypted_below: the owner vouches that the disks are encrypted below the file system.
     :ivar store: the engine of the tables of a member that is restored.
     :ivar metadata: the folder of a metadata disk, or "".  It is not among the ``paths``.
     :ivar is_witness: that folder is the one of --witness, and there are no ``paths``.
@@ -94,6 +95,7 @@ class ServeOptions:
     index_memory: int | None = None
     advertise: str = ""
     site: str = ""
+    is_encrypted_below: bool = False
 
     @property
     def folders(self) -> tuple[str, ...]:

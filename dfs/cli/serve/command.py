@@ -53,6 +53,7 @@ from dfs.runtime.ledger import Ledger
 from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.options import (
     DEAD_AFTER,
+    DISK_IS_ENCRYPTED,
     DISK_KEY_FILE,
     GATEWAY_MEMORY,
     LOG_FORMAT,
@@ -561,6 +562,7 @@ def _serve_options(options: argparse.Namespace, settings: Settings) -> ServeOpti
         any_folder=options.any_folder,
         hints=tuple(map(str, parse_addresses(options.meta or ""))),
         disk_keys=options.disk_keys,
+        is_encrypted_below=settings[DISK_IS_ENCRYPTED] == "yes",
         store=settings[STORE],
         metadata=options.metadata or options.witness or "",
         is_witness=bool(options.witness),

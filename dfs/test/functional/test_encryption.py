@@ -33,6 +33,17 @@ class EncryptedServeTests(ServeCase):
             for secret in (b"small secret", b"large secret", b"login1:", *secrets):
                 self.assertFalse(secret in content, (path, secret))
 
+    def test_join_needs_a_disk_key(self):
+        """A machine without a disk key gets nothing of an encrypted cluster, and joins with a key of its own."""
+        first, second = self.disks("a", "b")
+        self.serve(1, [first], "--disk-key-file", self.key)
+        join = ["--join", self.document("invite")["invitation"]]
+        refused = self.start(["--address", self.address(2), "--any-folder", *join, second])
+        self.assertEqual(refused.process.wait(60), 2)
+        self.assertIn("--disk-key-file", refused.errors)
+        self.assertEqual([path.name for path, content in self.files([second]).items() if content], [])
+        self.serve(2, [second], *join, "--disk-key-file", self.other)
+
     def test_keys(self):
         """Nothing shows, a wrong or missing key changes nothing, both keys change, and a damaged identity is mended."""
         disks = self.disks("a", "b")
