@@ -258,10 +258,14 @@ class TrialResult:
 
 @frozen
 class PruneResult:
-    """How many files were ``deleted`` at a mirror's target, and how many that the source lacks are ``left`` there."""
+    """How many files were ``deleted`` at a mirror's target, and how many that the source lacks are ``left`` there.
+
+    On a full disk, ``freed`` bytes of its past were erased.
+    """
 
     deleted: int
     left: int
+    freed: int = 0
 
 
 @frozen

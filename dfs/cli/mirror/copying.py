@@ -121,6 +121,8 @@ async def prune(options: argparse.Namespace, settings: Settings, runtime: Runtim
     ask = partial(confirm, options, runtime)
     done = await pruning.prune(setup, options.name, options.target, ask, options.bucket, options.force)
     text = f"deleted {count(done.deleted, 'file')} at the target"
+    if done.freed:
+        text += f", and erased {format_size(done.freed)} of its past"
     printer.say(text + (f"; it still has {done.left} that the source lacks" if done.left else ""), **asdict(done))
     return int(done.left > 0)
 
@@ -161,7 +163,9 @@ def _check_flags(parser: Parser) -> None:
 def _prune_flags(parser: Parser) -> None:
     _target_flags(parser)
     parser.add_argument("--bucket", type=parse_bucket, help="of a mirror of all buckets: only in this one")
-    parser.add_argument("-f", "--force", action="store_true", help="also where that is most of a bucket's copy")
+    parser.add_argument(
+        "-f", "--force", action="store_true", help="also most of a bucket's copy, and the oldest past of a full disk"
+    )
     yes_flag(parser)
 
 

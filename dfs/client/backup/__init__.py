@@ -18,6 +18,7 @@ stored          runs a mirror to its stored target, and a test for the leader
 probe           tests a target before it is stored
 check           `dfs mirror check`: compares the folder and its copy, and repairs the copy
 prune           `dfs mirror prune`: deletes the files at the target that no round will delete
+room            lets it erase the oldest days of the past of a full disk
 
 Between two clusters it uses only the runtime and the clients that it is given, so the simulator can run it.
 doc/adr/mirror.md has the design.  The copy of the metadata is something else: dfs.client.admin.metadata_backup.

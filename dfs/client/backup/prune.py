@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 from dfs.client.backup.options import Setup
+from dfs.client.backup.room import make_room
 from dfs.client.backup.rounds.leftovers import Leftovers, find_leftovers
 from dfs.client.backup.rounds.run import check_apart, check_owner
 from dfs.client.backup.source.views import SourceView
@@ -16,7 +17,7 @@ from dfs.client.backup.target.catalog import Catalog, path_of, title_of
 from dfs.client.backup.target.census import is_file
 from dfs.client.backup.target.descent import check_descent
 from dfs.client.backup.target.keys import with_key_of
-from dfs.client.backup.target.locations import Location, open_location, stored_entry
+from dfs.client.backup.target.locations import Location, directory_of, open_location, stored_entry
 from dfs.client.backup.target.removable import check_turn
 from dfs.client.backup.target.state import OWN_FILES, State
 from dfs.client.base import BaseClient
@@ -40,7 +41,7 @@ async def prune(
     called, which happens once for each bucket.  Raises DFSError, CommandFailed, UsageError.
 
     :param bucket: only in this one.  If the mirror leaves it out, its whole copy is deleted.
-    :param force: also where that is most of a copy.
+    :param force: also where that is most of a copy.  On a full disk, also erase the oldest days of the past (room.py).
     """
     setup, target = await setup.for_target(name, target)
     async with setup.folder_cluster() as client, open_location(await with_key_of(setup, client, name), target) as top:
@@ -52,10 +53,15 @@ async def prune(
             raise FileNotFound(f"{top.title} has no copy of {title_of(bucket)}", "check the name")
 
         left_out = (await client.mirrors.find(name)).details.left_out
-        deleted = left = 0
+        deleted = left = freed = 0
+
+        def copy_of(folder: str) -> tuple[BaseClient, str, Location]:
+            if mirror.is_whole:
+                return SourceView.of_bucket(client, folder), folder, top.below(path_of(folder))
+            return client, folder, top
+
         for folder in folders if bucket is None else [bucket]:
-            source = SourceView.of_bucket(client, folder) if mirror.is_whole else client
-            location = top.below(path_of(folder)) if mirror.is_whole else top
+            source, _, location = copy_of(folder)
             if folder not in left_out:
                 done = await _prune_folder(source, name, location, ask, force)
             elif bucket is not None:
@@ -66,7 +72,10 @@ async def prune(
             left += done.left
         if bucket in left_out and not left:  # only a round changes the catalog
             await client.mirrors.move(mirror, 0, MirrorStep.DOUBT)
-    return PruneResult(deleted, left)
+        if force and (disk := directory_of(top)):
+            disk.mirror_name = name
+            freed = await make_room(disk, [copy_of(each) for each in folders if each not in left_out], ask)
+    return PruneResult(deleted, left, freed)
 
 
 async def _own_state(setup: Setup, client: BaseClient, mirror: Mirror, top: Location) -> State:

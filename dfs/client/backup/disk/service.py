@@ -57,9 +57,11 @@ class DirectoryService(Service):
     """A directory of this machine, or a path within one.  Only :func:`open_directory` makes it.
 
     :ivar url: the top of the directory, which has the mark.
+    :ivar mirror_name: stands in the commands that its errors advise.
     """
 
     is_directory = True
+    mirror_name = "NAME"
 
     def __init__(
         self, runtime: Runtime, drives: Drives, path: str, writes: bool, keep: int | None, warn: Callable[[str], None]
@@ -190,6 +192,19 @@ class DirectoryService(Service):
             self._expire()
 
         await self.request(note)
+
+    async def space(self) -> tuple[int, dict[str, int]]:
+        """The free bytes of the disk, and the bytes of each day of its past."""
+
+        def measure() -> tuple[int, dict[str, int]]:
+            store = self._open_session(False).store
+            return store.held.disk.space(store.held.path).free, store.past_sizes()
+
+        return await self.request(measure)
+
+    async def erase_past(self, days: list[str]) -> None:
+        """Erase the oldest days of the past before their time."""
+        await self.request(lambda: self._open_session(True).store.erase_past(days))
 
     async def let_go(self) -> None:
         """Close all that is open on the disk, unless a call is under way."""
@@ -325,7 +340,9 @@ class DirectoryService(Service):
 
     def _full(self, size: int) -> Full:
         # A mirror's report has no hint, so the message has the advice.
-        todo = f"use a larger disk, leave buckets out, or delete the oldest days in {self.url}/{names.PAST}"
+        todo = (
+            f"use a larger disk, or run `dfs mirror prune {self.mirror_name} --force`, which asks before it makes room"
+        )
         if size > LONG_FILE:  # shorter files may still fit
             return Full(f"the disk of {self.url} has no room for a file of {format_size(size)}; {todo}")
         return NoRoom(f"the disk of {self.url} is full; {todo}")

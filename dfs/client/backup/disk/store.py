@@ -430,10 +430,26 @@ class Store:
         listed = self._disk.list_folder(past) if self._disk.exists(past) else []
         earlier_days = sorted(each for each in listed if names.is_day(each) and each < today)
         kept_days = ceil(keep * 10**6 / DAY_US)
-        for day in earlier_days[:-kept_days]:
+        self.erase_past(earlier_days[:-kept_days])
+
+    def erase_past(self, days: Iterable[str]) -> None:
+        """Remove the former files of these days, and their lines.  The days must be the oldest, in order."""
+        for day in days:
             self.commit(self.batch)
-            self._expire_below(f"{past}/{day}", "", day)
+            self._expire_below(f"{self.held.path}/{names.PAST}/{day}", "", day)
             self.tree.forget()
+
+    def past_sizes(self) -> dict[str, int]:
+        """The bytes of the former files, by their day."""
+        past = f"{self.held.path}/{names.PAST}"
+        listed = self._disk.list_folder(past) if self._disk.exists(past) else []
+        return {day: self._size_of(f"{past}/{day}") for day in listed if names.is_day(day)}
+
+    def _size_of(self, path: str) -> int:
+        found = self._disk.stat(path)
+        if not found.is_folder:
+            return found.length
+        return sum(self._size_of(f"{path}/{name}") for name in self._disk.list_folder(path))
 
     def _expire_below(self, day_path: str, path: str, day: str) -> None:
         """Remove one file or directory of a day.  A directory goes after its lines, so a torn run is repeated."""

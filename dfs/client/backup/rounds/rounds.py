@@ -9,6 +9,7 @@ Each step can be repeated, so a round that was cut short simply runs again.
   that an earlier mirror has copied (leftovers.py).
 - On a disk, the copies of renamed files are moved first (renames.py).
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
+  Only a full disk gets them, because it keeps deleted files in its past, where the owner can erase them (room.py).
 - A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
   down as a whole does not take that state, so its round does not finish.
 - The copy of a file that the source has lost is neither deleted nor replaced without a confirmation (last_copies.py).
@@ -32,9 +33,9 @@ from dfs.client.backup.rounds.last_copies import LastCopies
 from dfs.client.backup.rounds.leftovers import PRUNE_HINT, find_leftovers, was_deleted
 from dfs.client.backup.rounds.renames import move_renamed
 from dfs.client.backup.target import census
-from dfs.client.backup.target.locations import Location, comparison, directory_of, stored_entry
+from dfs.client.backup.target.locations import FolderLocation, Location, comparison, directory_of, stored_entry
 from dfs.client.backup.target.marker import saved_marker
-from dfs.client.backup.target.state import DELETE, OWN_FILES, State
+from dfs.client.backup.target.state import DELETE, OWN_FILES, STATE, State, StateDamaged
 from dfs.client.base import BaseClient
 from dfs.client.errors import (
     BadRequest,
@@ -49,11 +50,13 @@ from dfs.client.errors import (
 from dfs.client.folders import is_marker
 from dfs.client.many_files.many import Ended
 from dfs.client.results import RoundResult
+from dfs.client.sync.bucket import Full
 from dfs.client.sync.compare import BATCH_NAMES, Change, Entry, Listing, Step, stored_listing
 from dfs.client.sync.route import RequestFailed
 from dfs.health.words import count
 from dfs.protocol.messages import ChangeKind, Mirror, Moment
 from dfs.runtime.concurrency import batches, gather
+from dfs.runtime.errors import CommandFailed
 from dfs.runtime.locks import Semaphore, locked
 
 if TYPE_CHECKING:
@@ -101,6 +104,7 @@ class Round:
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
         self._moved = set[str]()  # the former paths of the copies that were renamed
+        self._lacks_files = False  # some did not fit, although the round has no obstacle
         self._is_guarding = False  # a mass delete is held, or was in the last round
         self.owed = {} if retries else dict(state.owed)
         self.counts: Counter[str] = Counter()
@@ -168,13 +172,18 @@ class Round:
         held, allowed = await self._guard(vanished, events)
 
         allowed_copies = self._last_copies.allowed(self._only("copy", copies()))
-        await self._route.transfer(allowed_copies, self._ended, self._setup.observer.progress)
+        try:
+            await self._route.transfer(allowed_copies, self._ended, self._setup.observer.progress)
+        except Full as error:  # a disk has no room even for a short file
+            self.obstacle = error
         if self.has_given_way:
             return
         await self._route.clean_up(self._setup.observer.warn)
-        if self.obstacle is not None:
+        is_disk_full = isinstance(self.obstacle, Full) and directory_of(self._location) is not None
+        if self.obstacle is not None and not is_disk_full:
             return
 
+        await self._owe_own_names()
         self._marker = await saved_marker(self._source, self._folder)
         self.held = held
         if allowed:
@@ -186,6 +195,9 @@ class Round:
             if (state.is_inherited and not mirror.position) or self._has_missed_rounds:
                 await self._delete_leftovers()
         self.held += self._last_copies.held
+        if is_disk_full and self.held:  # the deletes may make room, and only a round that has ended can be confirmed
+            self._lacks_files = True
+            self.obstacle = None
         if self.obstacle is not None:
             self.held = 0  # a count that is reported is that of a round which ran to its end
 
@@ -198,7 +210,9 @@ class Round:
         state = evolve(state, mass_delete_at=mirror.round if self.is_mass_delete else 0)
         if self._marker or not self.held:  # the copy of a removed folder keeps its mode
             state = evolve(state, marker=self._marker)
-        if self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds):  # the next round meets it again
+        if (
+            self._lacks_files or self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds)
+        ):  # the next round meets it again
             state = evolve(state, position=self._state.position, position_ms=self._state.position_ms)
         if self.held:
             moved = census.Census(map(census.slot, self._moved))
@@ -322,6 +336,23 @@ class Round:
             self._owe(path, size)
         else:
             self.obstacle = self.obstacle or error
+
+    async def _owe_own_names(self) -> None:
+        """Report a user's file that has the name of one of the mirror's own.  That of another mirror is left out."""
+        for path in OWN_FILES:
+            self.owed.pop(path, None)
+            entry = await stored_entry(self._source, self._folder, path)
+            if entry is not None and entry.size and not (path == STATE and await self._source_has_state()):
+                self._fail(path, 0, BadRequest("it is not copied, because a mirror needs this name", "rename it"))
+
+    async def _source_has_state(self) -> bool:
+        try:
+            await FolderLocation(self._setup, self._source, self._folder, self._folder).load()
+        except (ChunkUnreadable, StateDamaged):
+            return False
+        except CommandFailed:  # it is encrypted, or of a newer dfs
+            return True
+        return True
 
     def _owe(self, path: str, size: int) -> None:
         if len(self.owed) < MAX_OWED or path in self.owed:

@@ -341,6 +341,18 @@ class RoundTests(MirrorCase):
         self.stop(running)
         self.assert_mirrored()
 
+    def test_own_name(self):
+        """A user's file that has the name of the mirror's state is reported until it is renamed."""
+        self.put(STATE)
+        for _ in range(2):
+            self.assertEqual(self.round(1)["refused"], 1)
+        self.assertIn(f"a/{STATE}: it is not copied", self.errors.getvalue())
+        self.do(self.fs.rename(f"a/{STATE}", "a/mine.json"))
+        self.round()
+        self.put(STATE, content=self.do(self.fs.read(f"b/{STATE}")))
+        self.round()
+        self.assert_mirrored()
+
     def test_alarm_is_private(self):
         """The alarm of a mirror is shown to those who may list its folder and to gateways, and to nobody else."""
         self.do(self.fs.mirrors.add("late", "a", alarm_after=0.001))

@@ -3,9 +3,15 @@
 from functools import partial
 from operator import itemgetter
 
+from dfs.cli.errors import CommandFailed, UsageError
 from dfs.client.backup import calls
+from dfs.client.backup.disk.service import RESERVE
 from dfs.client.backup.options import Setup
-from dfs.client.backup.test.test_removable import UsbCase
+from dfs.client.backup.test.test_removable import DAY, RUN, UsbCase
+from dfs.client.sync.bucket import Full
+
+PRUNE = "prune m /mnt/usb/backup --force"
+SIZE = 100_000
 
 
 class SpaceCase(UsbCase):
@@ -54,3 +60,37 @@ class RenameTests(SpaceCase):
         self.do(self.fs.rename("b/old", "a/found"))
         self.assertEqual(self.round(1)["held_deletes"], 3)
         self.assertEqual(self.on_disk("old"), b"old")
+
+
+class FullTests(SpaceCase):
+    def setUp(self):
+        super().setUp()
+        self.disk.capacity = RESERVE + 3 * SIZE + SIZE // 2
+        for number, path in enumerate("123"):
+            self.put(path, content=bytes([number]) * SIZE)
+        self.round()
+
+    def test_advice(self):
+        """The advised command erases only the oldest days that the new files need, and asks first."""
+        self.delete("1")
+        self.round()
+        self.host.wall_offset = DAY
+        self.delete("2")
+        self.put("4", content=b"4" * SIZE)
+        self.assertIn("`dfs mirror prune m --force`", self.refusal(Full, f"{RUN} --once"))
+        self.assertRaises(UsageError, self.mirror, PRUNE)
+        self.assertAlmostEqual(self.mirror(f"{PRUNE} --yes")["freed"], SIZE, delta=SIZE // 4)
+        self.round()
+        self.assertEqual(self.mirror(f"{PRUNE} --yes")["freed"], 0)
+
+    def test_deletes_make_room(self):
+        """The deletes of a round that cannot finish free space too.  Held ones do so only once they are confirmed."""
+        self.delete(*self.tree("a/"))
+        self.put("4", content=b"4" * SIZE)
+        self.assertEqual(self.round(1)["held_deletes"], 6)
+        self.assertIn("too small", self.refusal(CommandFailed, f"{PRUNE} --yes"))
+        self.mirror("confirm m")
+        self.refusal(Full, f"{RUN} --once")
+        self.mirror(f"{PRUNE} --yes")
+        self.round()
+        self.mirror("check m /mnt/usb/backup")
