@@ -44,7 +44,9 @@ async def make_room(
             f"`dfs mirror change {name} --leave-out BUCKET` and `dfs mirror prune {name} --bucket BUCKET --force`"
         )
         message = f"the disk of {disk.url} is {format_size(short)} too small even without its past, so that stays"
-        raise CommandFailed(message, f"use a larger disk, or give up the copy of a bucket with {commands}")
+        raise CommandFailed(
+            message, f"use a larger disk, confirm any held deletes, or give up the copy of a bucket with {commands}"
+        )
 
     erased = []
     freed = 0
@@ -54,8 +56,8 @@ async def make_room(
             freed += days[day]
     if freed:
         await ask(
-            f"to make room for {format_size(lacking)}, this erases the files in {disk.url} that were replaced or deleted"
-            f" up to {erased[-1]} ({count(len(erased), 'day')}, {format_size(freed)}); no restore brings them back"
+            f"to make room for {format_size(lacking)}, this erases the files in {disk.url} that were replaced"
+            f" or deleted up to {erased[-1]} ({count(len(erased), 'day')}, {format_size(freed)}); no restore brings them back"
         )
         await disk.erase_past(erased)
     return freed

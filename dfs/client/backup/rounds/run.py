@@ -21,7 +21,7 @@ from dfs.client.backup.target import past, removable, safeguards
 from dfs.client.backup.target.catalog import owner_of
 from dfs.client.backup.target.descent import check_descent
 from dfs.client.backup.target.keys import with_key_of
-from dfs.client.backup.target.locations import FolderLocation, Location
+from dfs.client.backup.target.locations import FolderLocation, Location, directory_of
 from dfs.client.backup.target.state import State, source_of
 from dfs.client.backup.target.take_over import check_not_newer
 from dfs.client.base import BaseClient
@@ -130,6 +130,8 @@ class Runner:
             self._encrypts_since = mirror.added if setup.key else 0
             await self._prepare_directory(client, mirror)
             async with removable.open_target(setup, client, mirror, self._options.target) as location:
+                if disk := directory_of(location):
+                    disk.mirror_name = mirror.name
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
                 await safeguards.check_history(client, self._options, location)
                 await removable.note_shared_disk(client, mirror.name, location)
