@@ -12,7 +12,6 @@ from dfs.client.backup.disk.service import RESERVE, DirectoryService
 from dfs.client.backup.target.locations import Location, comparison
 from dfs.client.base import BaseClient
 from dfs.client.sync.compare import Change, stored_listing
-from dfs.health.words import count
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.units import format_size
 
@@ -55,9 +54,7 @@ async def make_room(
             erased.append(day)
             freed += days[day]
     if freed:
-        await ask(
-            f"to make room for {format_size(lacking)}, this erases the files in {disk.url} that were replaced"
-            f" or deleted up to {erased[-1]} ({count(len(erased), 'day')}, {format_size(freed)}); no restore brings them back"
-        )
+        files = f"the files in {disk.url} that were replaced or deleted up to {erased[-1]}"
+        await ask(f"to make room for {format_size(lacking)}, this erases {format_size(freed)} for good: {files}")
         await disk.erase_past(erased)
     return freed

@@ -79,7 +79,7 @@ class FullTests(SpaceCase):
         self.put("4", content=b"4" * SIZE)
         self.assertIn("`dfs mirror prune m --force`", self.refusal(Full, f"{RUN} --once"))
         self.assertRaises(UsageError, self.mirror, PRUNE)
-        self.assertAlmostEqual(self.mirror(f"{PRUNE} --yes")["freed"], SIZE, delta=SIZE // 4)
+        self.assertEqual(self.mirror(f"{PRUNE} --yes")["freed"] // SIZE, 1)
         self.round()
         self.assertEqual(self.mirror(f"{PRUNE} --yes")["freed"], 0)
 
