@@ -113,6 +113,16 @@ async def matching(read: Read, pattern: str, folder: str = "") -> AsyncIterator[
                 yield below
 
 
+async def usage_of(context: Context, prefix: str = "") -> AsyncIterator[Usage]:
+    token = b""
+    while True:
+        page = await context.ask(m.ListUsage(prefix, token), m.UsagePage)
+        for usage in page.folders:
+            yield usage
+        if not (token := page.token):
+            return
+
+
 class Folders:
     """Make, remove and rename folders, and change their settings.  The ``/`` at the end of a folder name is
     optional."""
@@ -237,13 +247,8 @@ class Folders:
     async def usage(self, prefix: str = "") -> AsyncIterator[Usage]:
         """List the usage of each top folder that begins with ``prefix``.  The folder "" holds the names without a
         ``/``."""
-        token = b""
-        while True:
-            page = await self._context.ask(m.ListUsage(prefix, token), m.UsagePage)
-            for usage in page.folders:
-                yield usage
-            if not (token := page.token):
-                return
+        async for usage in usage_of(self._context, prefix):
+            yield usage
 
     async def set_quota(self, folder: str, quota: int | None) -> None:
         """Limit the bytes of a top folder, or with None lift the limit.  Writes beyond it raise QuotaExceeded."""

@@ -67,8 +67,9 @@ async def _probe_folder(setup: Setup, target: MirrorTarget, prepares: bool) -> T
         directory = directory_of(location)
         assert directory is not None
         verdict = evolve(verdict, folder_id=(await directory.mark()).id)
-        state = await location.load()
-    return evolve(verdict, owner=owner_of(state), owner_folder=state.folder) if state else verdict
+        if (state := await location.load()) is None:
+            return evolve(verdict, free=await directory.free_bytes())
+    return evolve(verdict, owner=owner_of(state), owner_folder=state.folder)
 
 
 async def _probe_bucket(setup: Setup, target: MirrorTarget, prepares: bool) -> TargetVerdict:

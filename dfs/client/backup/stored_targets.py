@@ -5,7 +5,7 @@ command and the console only show what these calls return.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from urllib.parse import urlsplit
 
@@ -13,13 +13,14 @@ from attrs import evolve, field, frozen
 
 from dfs.client.admin.mirror_records import ALARM_AFTER, MirrorRecords, stays_encrypted, top_folders
 from dfs.client.backup import turns
-from dfs.client.folders import under
+from dfs.client.folders import under, usage_of
 from dfs.client.names import check_name
 from dfs.client.past.history import milliseconds
 from dfs.client.results import MirrorSetUp, TargetTest
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, Unavailable, UnknownRequest, VersionMismatch, error_of
 from dfs.runtime.concurrency import pause
+from dfs.runtime.units import format_size
 
 S3 = "s3://"
 MIN_RATE_LIMIT = 10_000  # bytes a second
@@ -237,7 +238,9 @@ class MirrorTargets(MirrorRecords):
             raise FileExists(f"there is a mirror named {name} already", "choose another name, or change that one")
 
         top = m.ALL_BUCKETS if folder is None else under(folder)
-        stored, test = await self._prepare(name, top, stored, secrets, take_over, is_new=True, history=history)
+        stored, test = await self._prepare(
+            name, top, left_out, stored, secrets, take_over, is_new=True, history=history
+        )
         if history and test.keeps_past is False:
             raise lacks_history(stored.address)
         if on_tested:
@@ -315,7 +318,7 @@ class MirrorTargets(MirrorRecords):
                     await self._accept_for_new_target(each, encrypt, history)
                 return messages
         stored, test = await self._prepare(
-            name, found.mirror.folder, stored, secrets, take_over, is_new=False, history=history
+            name, found.mirror.folder, found.details.left_out, stored, secrets, take_over, is_new=False, history=history
         )
         if is_new_place and history and test.keeps_past is False:
             raise lacks_history(stored.address)
@@ -348,6 +351,7 @@ class MirrorTargets(MirrorRecords):
             name = holder  # its mark was made anew, or its mirror was removed to free space
         name = name or turns.next_name(mirrors, mirror.name)
 
+        await self._check_room(target, verdict, mirror.folder, (await self.find(mirror.name)).details.left_out)
         target = await self._as_tested(name, mirror.folder, target, machine, verdict, take_over)
         if name == mirror.name:
             await self._change(m.ConfigureMirror, name, None, target, m.TargetSecrets(), machine, (), ())
@@ -388,6 +392,7 @@ class MirrorTargets(MirrorRecords):
         self,
         name: str,
         folder: str,
+        left_out: Collection[str],
         target: m.MirrorTarget,
         secrets: m.TargetSecrets,
         take_over: bool,
@@ -397,8 +402,23 @@ class MirrorTargets(MirrorRecords):
         """Test a target for the mirror ``name`` of ``folder``, and complete it with what the test has found."""
         _check_history(target, history)
         machine, verdict = await self._test("" if is_new else name, target, secrets, prepares=history)
+        await self._check_room(target, verdict, folder, left_out)
         tested = await self._as_tested(name, folder, target, machine, verdict, take_over)
         return tested, _described(target, machine, verdict)
+
+    async def _check_room(
+        self, target: m.MirrorTarget, verdict: m.TargetVerdict, folder: str, left_out: Collection[str]
+    ) -> None:
+        """Raises BadRequest if a new disk cannot hold the files that the mirror would copy today."""
+        if verdict.free is None:
+            return
+        size = 0
+        async for usage in usage_of(self._context):
+            if folder in (m.ALL_BUCKETS, usage.folder) and usage.folder not in left_out:
+                size += usage.bytes
+        if size > verdict.free:
+            message = f"{target.address} has {format_size(verdict.free)} free, but the files take {format_size(size)}"
+            raise BadRequest(message, "use a larger disk, or give --leave-out to a mirror of all buckets")
 
     async def _cluster_id(self) -> str:
         return (await self._context.ask(m.GetStatus(), m.Status)).cluster_id.hex()

@@ -286,6 +286,7 @@ class TargetVerdict:
     :ivar folder_id: for MirrorTarget.
     :ivar owner: the cluster and the name of the mirror whose copy lies there, or "".  That copied ``owner_folder``.
     :ivar warning: what an admin should know of a target that can be used.
+    :ivar free: the bytes that are free on the disk of a folder that has no copy yet.  Otherwise it is None.
     """
 
     refusal: Refusal | None = None
@@ -294,6 +295,7 @@ class TargetVerdict:
     owner: TargetWord = ""
     owner_folder: Name = ""
     warning: MirrorText = ""
+    free: Annotated[U64 | None, Since(LEVEL_10)] = None
 
 
 @record

@@ -170,6 +170,13 @@ class DirectoryService(Service):
         """Raises DiskAway if the directory has gone, or another disk has taken its place."""
         await self.run(self._check_same, await self.present_mark())
 
+    async def free_bytes(self) -> int:
+        def free() -> int:
+            held = self._open_session(False).store.held
+            return held.disk.space(held.path).free
+
+        return await self.request(free)
+
     async def find_top(self) -> str:
         """Move ``url`` up to the top of the directory that it lies in, and return the rest of the path."""
         top = await self.run(volume.find_top, self._drives, self.url)

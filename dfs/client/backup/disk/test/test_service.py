@@ -6,6 +6,7 @@ from functools import partial
 from dfs.cli.errors import CommandFailed
 from dfs.client.backup import calls
 from dfs.client.backup.disk import names
+from dfs.client.backup.mirrors import Target
 from dfs.client.backup.options import Setup
 from dfs.client.backup.test.test_removable import DAY, RUN, UsbCase
 from dfs.client.errors import BadRequest, Unavailable
@@ -69,6 +70,14 @@ class RefusalTests(ServiceCase):
         self.assertIn("FAT32", self.refusal(BadRequest, "change m --to /mnt/usb/backup"))
         self.assertIn("FAT32", self.refusal(CommandFailed, f"{RUN} --once"))
         self.assertEqual(self.disk.list_folder("/mnt/usb"), [])
+
+    def test_too_small(self):
+        """A new disk is refused if the files do not fit, not counting the buckets that are left out."""
+        self.do(self.fs.upload(bytes(50_000), "b/large", replication=1))
+        self.disk.fill(40_000)
+        add = partial(self.fs.mirrors.set_up, "all", Target("/mnt/usb"))
+        self.assertIn("but the files take", self.assertRaises(BadRequest, self.do, add()).message)
+        self.do(add(leave_out=["b"]))
 
     def test_other_users_folder(self):
         """Only the user who runs the mirror is advised to take its folder, and never from the installed service."""
