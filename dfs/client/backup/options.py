@@ -35,7 +35,7 @@ class Setup:
 
     :ivar folder_cluster: the cluster of the mirrored folder, or of the one that is restored.
     :ivar copy_cluster: the cluster of the copy, unless that lies in a bucket.
-    :ivar limit: is set by the runner.
+    :ivar limit, runs_mirror: are set by the runner.
     :ivar budget: is set where several buckets are copied at once.
     :ivar copy_login_file: the path of the login for ``copy_cluster``, if it came from a file.
     :ivar stored, secrets: the mirror's stored target, if that is the one in use.
@@ -57,6 +57,7 @@ class Setup:
     keep: int | None = None
     drives: Drives = field(factory=RealDrives)
     key: MirrorKey | None = None
+    runs_mirror: bool = False
 
     def with_stored(self, target: MirrorTarget, secrets: TargetSecrets) -> Setup:
         """The setup with which the ``address`` of a stored target is opened."""

@@ -58,20 +58,28 @@ class DirectoryService(Service):
 
     :ivar url: the top of the directory, which has the mark.
     :ivar mirror_name: stands in the commands that its errors advise.
+    :ivar runs_mirror: the caller runs the mirror, so the directory should belong to this process's user.
     """
 
     is_directory = True
     mirror_name = "NAME"
 
     def __init__(
-        self, runtime: Runtime, drives: Drives, path: str, writes: bool, keep: int | None, warn: Callable[[str], None]
+        self,
+        runtime: Runtime,
+        drives: Drives,
+        path: str,
+        writes: bool,
+        keep: int | None,
+        warn: Callable[[str], None],
+        runs_mirror: bool,
     ) -> None:
         super().__init__(runtime.reactor, RetryLimits(0, 0), warn)
         self.url = path
+        self.runs_mirror = runs_mirror
         self.client = Operations(self._open_session)
         self._runtime = runtime
         self._keep = keep
-        self._runs_mirror = writes
         self._executor = runtime.threads.serial_executor("backup disk")
         self._is_open = True
         self._calls = 0
@@ -334,7 +342,7 @@ class DirectoryService(Service):
 
     def _lack_of_rights(self, error: ReadOnly) -> Unavailable | OtherUsersFolder:
         """Only the user who runs the mirror is advised to take the folder.  If another did, the backup would stop."""
-        owner_of = self._drives.rightful_writer if self._runs_mirror else self._drives.other_owner
+        owner_of = self._drives.rightful_writer if self.runs_mirror else self._drives.other_owner
         if error.errno != errno.EROFS and (owner := nearest_owner(owner_of, f"{self.url}/{names.MARK}")):
             return OtherUsersFolder(self.url, owner)
         return Unavailable(f"dfs may not use {self.url}: {error.reason}", rights_hint(self.url, error))
@@ -357,14 +365,20 @@ class DirectoryService(Service):
 
 @asynccontextmanager
 async def open_directory(
-    runtime: Runtime, drives: Drives, path: str, writes: bool, keep: int | None, warn: Callable[[str], None]
+    runtime: Runtime,
+    drives: Drives,
+    path: str,
+    writes: bool,
+    keep: int | None,
+    warn: Callable[[str], None],
+    runs_mirror: bool,
 ) -> AsyncIterator[DirectoryService]:
     """Start the thread for a directory.  Nothing is read yet.
 
     :param writes: take the lock also for reading, and so finish what a pulled disk has torn.
     :param keep: seconds for which replaced and deleted files stay.  With None, the mark decides.
     """
-    service = DirectoryService(runtime, drives, path, writes, keep, warn)
+    service = DirectoryService(runtime, drives, path, writes, keep, warn, runs_mirror)
     try:
         yield service
         await service.let_go()

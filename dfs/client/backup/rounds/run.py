@@ -81,7 +81,7 @@ class Runner:
         self._options = options
         self._observer = setup.observer
         self._reactor = setup.runtime.reactor
-        setup = evolve(setup, transfer=evolve(setup.transfer, waits_for_line=False))
+        setup = evolve(setup, transfer=evolve(setup.transfer, waits_for_line=False), runs_mirror=True)
         self._setup = evolve(setup, limit=RateLimit(self._reactor, options.limit) if options.limit else None)
         self._number = int.from_bytes(setup.runtime.entropy(8)) | 1
         self._pace = Pace(self._reactor, options)

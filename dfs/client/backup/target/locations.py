@@ -386,7 +386,9 @@ async def _connected(setup: Setup, text: str, writes: bool = False) -> AsyncIter
 def directory_service(setup: Setup, path: str, writes: bool = False) -> AbstractAsyncContextManager[DirectoryService]:
     from dfs.client.backup.disk.service import open_directory
 
-    return open_directory(setup.runtime, setup.drives, path.rstrip("/"), writes, setup.keep, setup.observer.warn)
+    return open_directory(
+        setup.runtime, setup.drives, path.rstrip("/"), writes, setup.keep, setup.observer.warn, setup.runs_mirror
+    )
 
 
 def directory_of(location: Location) -> DirectoryService | None:

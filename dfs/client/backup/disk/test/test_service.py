@@ -48,7 +48,8 @@ class PastTests(ServiceCase):
         before = self.days()
         self.do(self.fs.mirrors.add("other", "a"))
         self.host.wall_offset = 9 * DAY
-        self.assertIn("holds the mirror m", self.refusal(CommandFailed, "run other /mnt/usb/backup --once"))
+        refusal = self.refusal(CommandFailed, "run other /mnt/usb/backup --once --no-encrypt")
+        self.assertIn("holds the mirror m", refusal)
         self.assertEqual(self.days(), before)
 
     def test_longer_keep(self):
