@@ -7,7 +7,7 @@ bucket_run   the rounds of one of its buckets
 pace         how often a round may take a new snapshot
 giving_way   when a round stops between two parts of its long files, so that newer small ones pass
 replay       finds the worst moment between two rounds, by which a mass delete is judged
-renames      moves the copies of renamed files on a disk
+renames      reuses the copies of renamed files
 last_copies  holds back the changes of a round that would destroy the copy of a file that the source has lost
 leftovers    the names of a copy that the source lacks, and whose deletion no round has seen
 spot_check   the weekly test, which compares a sample

@@ -1,7 +1,8 @@
-"""Renames the copies of renamed files on a disk, so that they are not sent again and need no space twice.
+"""Reuses the copies of renamed files, so that they are not sent again.  A disk renames them, and a service copies them.
 
 The feed does not say which delete and which new name belong together.  But a copy has a stamp of its file's bytes, time
-and properties.  So a copy whose name has vanished is moved to a new name whose file has that stamp.
+and properties.  So a copy whose name has vanished serves a new name whose file has that stamp.  The round compares
+that name again afterwards, and sends the file if anything differs.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ MAX_VANISHED = 1_000_000
 """So many vanished names are kept in memory.  Further renamed files are sent again."""
 
 
-async def move_renamed(route: ToMirror, vanished: Listing, steps: AsyncIterator[Step]) -> dict[str, str]:
-    """Move the copies, and return their new paths by their former ones.  Raises DFSError.
+async def reuse_renamed(route: ToMirror, vanished: Listing, steps: AsyncIterator[Step]) -> dict[str, str]:
+    """Reuse the copies, and return their new paths by their former ones.  Raises DFSError.
 
     :param vanished: the copies, with their headers, whose names the source has deleted.
     :param steps: a comparison of the source and the target.  It is read only if there is such a copy.
@@ -43,8 +44,8 @@ async def move_renamed(route: ToMirror, vanished: Listing, steps: AsyncIterator[
             if is_new_name and (paths := by_stamp.get(objects.stamp_of(step.entry.info))):
                 yield paths.pop(), step
 
-    moved: dict[str, str] = {}
+    reused: dict[str, str] = {}
     if by_stamp:
         async for batch in batches(pairs(), BATCH_NAMES):
-            moved |= await route.move(batch)
-    return moved
+            reused |= await route.reuse(batch)
+    return reused

@@ -7,7 +7,7 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - A name is deleted only if the source has a record that it was: a row of the feed, or a difference of two snapshots.
   That a listing lacks it is never enough.  A record from before the target's first round counts only for the very file
   that an earlier mirror has copied (leftovers.py).
-- On a disk, the copies of renamed files are moved first (renames.py).
+- On a disk and at a service, the copies of renamed files are reused first (renames.py).
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
   Only a full disk gets them, because it keeps deleted files in its past, where the owner can erase them (room.py).
 - A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
@@ -31,9 +31,16 @@ from dfs.client.backup.options import Setup
 from dfs.client.backup.rounds import replay
 from dfs.client.backup.rounds.last_copies import LastCopies
 from dfs.client.backup.rounds.leftovers import PRUNE_HINT, find_leftovers, was_deleted
-from dfs.client.backup.rounds.renames import move_renamed
+from dfs.client.backup.rounds.renames import reuse_renamed
 from dfs.client.backup.target import census
-from dfs.client.backup.target.locations import FolderLocation, Location, comparison, directory_of, stored_entry
+from dfs.client.backup.target.locations import (
+    BucketLocation,
+    FolderLocation,
+    Location,
+    comparison,
+    directory_of,
+    stored_entry,
+)
 from dfs.client.backup.target.marker import saved_marker
 from dfs.client.backup.target.state import DELETE, OWN_FILES, STATE, State, StateDamaged
 from dfs.client.base import BaseClient
@@ -165,8 +172,8 @@ class Round:
             return self._compared(partial(_sorted, changed | retried.keys()), delete=False)
 
         vanished = self._vanished_in_gap if changes is None else partial(_sorted, _paths(changes, ChangeKind.DELETED))
-        if directory_of(self._location):
-            await self._move_renamed(vanished, copies())
+        if isinstance(self._location, BucketLocation):
+            await self._reuse_renamed(vanished, copies())
             vanished = partial(_without, vanished, self._moved)
         await self._count(changes)
         held, allowed = await self._guard(vanished, events)
@@ -308,15 +315,16 @@ class Round:
 
     # ---- copies and deletes
 
-    async def _move_renamed(self, vanished: Paths, copies: AsyncIterator[Step]) -> None:
-        """Rename the copies of renamed files.  One whose delete is held stays, because it is not that file's return."""
+    async def _reuse_renamed(self, vanished: Paths, copies: AsyncIterator[Step]) -> None:
+        """Reuse the copies of renamed files.  One whose delete is held is left alone, because it must keep its name."""
         if self._state.mass_delete_at > self._mirror.confirmed:
             since = await self._changes(self._state.mass_delete_at)
             vanished = partial(_sorted, _paths(since or {}, ChangeKind.DELETED))
         route = cast("ToMirror", self._route)
-        moved = await move_renamed(route, self._looked_up(vanished, self._location.lookup), copies)
-        self._moved = set(moved)
-        self.counts.update(files=len(moved), deleted=len(moved))
+        reused = await reuse_renamed(route, self._looked_up(vanished, self._location.lookup), copies)
+        if directory_of(self._location):
+            self._moved = set(reused)
+        self.counts.update(files=len(reused), deleted=len(self._moved))
 
     def _ended(self, end: Ended) -> None:
         path = end.name.removeprefix(self._folder)

@@ -1,4 +1,4 @@
-"""A disk that is short of space: renamed files need none, and a full one can be freed."""
+"""What a target is spared: renamed files are not sent again, and a full disk can be freed."""
 
 from functools import partial
 from operator import itemgetter
@@ -7,8 +7,11 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.client.backup import calls
 from dfs.client.backup.disk.service import RESERVE
 from dfs.client.backup.options import Setup
+from dfs.client.backup.test.test_encrypted import EncryptedCase
 from dfs.client.backup.test.test_removable import DAY, RUN, UsbCase
 from dfs.client.sync.bucket import Full
+from dfs.client.sync.test.services import Refusal
+from dfs.client.sync.test.test_services import TARGET
 
 PRUNE = "prune m /mnt/usb/backup --force"
 SIZE = 100_000
@@ -60,6 +63,33 @@ class RenameTests(SpaceCase):
         self.do(self.fs.rename("b/old", "a/found"))
         self.assertEqual(self.round(1)["held_deletes"], 3)
         self.assertEqual(self.on_disk("old"), b"old")
+
+
+class ServiceTests(EncryptedCase):
+    def sent_after_rename(self):
+        self.put("long", content=bytes(range(256)) * 1200)
+        self.put("other")
+        self.run_once()
+        self.do(self.fs.rename("a/long", "a/d/lóng +"))
+        sent = self.run_once()["bytes"]
+        self.assertNotIn("p/a/long", self.service.objects())
+        self.mirror(f"check m {TARGET}")
+        self.restore()
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
+        return sent
+
+    def test_copy(self):
+        """A service copies the encrypted object of a renamed file by itself."""
+        self.assertEqual(self.sent_after_rename(), 0)
+
+    def test_no_copy(self):
+        """A service that cannot do that gets the file again."""
+
+        def refuse(request):
+            raise Refusal(501, "NotImplemented")
+
+        self.patch(self.service, "_copy", refuse)
+        self.assertEqual(self.sent_after_rename(), 256 * 1200)
 
 
 class FullTests(SpaceCase):

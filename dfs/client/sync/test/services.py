@@ -279,6 +279,8 @@ class StandIn(ThreadingHTTPServer):
             return self._of_bucket(request)
         if "uploads" in request.query or "uploadId" in request.query:
             return self._of_upload(request)
+        if request.method == "PUT" and "x-amz-copy-source" in request.headers:
+            return self._copy(request)
         if request.method == "PUT":
             stored = evolve(self._described(request), body=request.body, etag=md5(request.body).hexdigest())
             self._write(request.bucket, stored)
@@ -329,6 +331,16 @@ class StandIn(ThreadingHTTPServer):
         if not self.profile.reorders:
             raise Refusal(429, "TooManyRequests")
         versions.insert(-1, stored)
+
+    def _copy(self, request):
+        bucket, _, key = unquote(request.headers["x-amz-copy-source"]).removeprefix("/").partition("/")
+        source = self._find(evolve(request, bucket=bucket, key=key))
+        is_replaced = request.headers.get("x-amz-metadata-directive") == "REPLACE"
+        headers = self._described(request).headers if is_replaced else dict(source.headers)
+        stored = Stored(request.key, source.body, headers, list(source.tags))
+        stored.etag = md5(source.body).hexdigest()
+        self._write(request.bucket, stored)
+        return document("CopyObjectResult", elements(ETag=f'"{stored.etag}"'))
 
     def _find(self, request):
         versions = self.buckets[request.bucket].get(self._folded(request.key), [])
