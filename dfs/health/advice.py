@@ -198,7 +198,7 @@ def get_second_copies(facts: Facts) -> Advice:
 
 ACCEPT_ONE_COPY = Advice(
     "Or accept one copy of new files: set DFS_WRITE_QUORUM=1 on all machines, and restart.",
-    "Those files are lost if their disk fails.",
+    "Those files are lost if their disk fails. For a service, type `sudo env DFS_WRITE_QUORUM=1 dfs serve --install`.",
 )
 
 

@@ -84,9 +84,10 @@ def _shortage(leader: Leader, margins: Margins, need: Need, copies: int, idle: i
 
     :param idle: the bytes of uploads that may have been given up.  The trash ends for those only if somebody waits.
     """
-    planner = leader.repair_planner
     urgent = margins.for_writer(need)
-    if planner.lacks_free_space() and margins.is_worth_the_trash(planner.debt()):
+    if trash.expects_a_disk(leader):
+        return Shortage(urgent, bool(urgent))
+    if leader.repair_planner.lacks_free_space() and trash.yields_to_copies(leader, margins):
         urgent = max(urgent, margins.for_healing())
 
     disks = trash.disks_to_keep_free(leader, margins, copies)

@@ -511,6 +511,10 @@ class Planner:
         """Whether some chunk cannot be repaired until a node has more free space."""
         return any(held.reason == NO_FREE_SPACE for held in self._unplaceable.held.values())
 
+    def unplaceable_singles(self) -> int:
+        """How many chunks have no redundancy, and no node that can take another piece."""
+        return sum(tally.single for tally in self._unplaceable.tallies())
+
     def may_have_lost_chunks(self) -> bool:
         """Whether some chunk had no live copy when it was last read, or a scan may yet find one."""
         return self._scans.is_counting() or any(tally.lost for tally in self._unplaceable.tallies())

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.disk.watermarks import Fullness
 from dfs.kv.engines import SEMIDBM
@@ -20,9 +20,11 @@ from dfs.metaserver.apply.commands import PurgeTrash
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import Margins, Need
 from dfs.metaserver.leader.unfinished import unfinished
+from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables import queries, space
 from dfs.metaserver.tables.records import Head
 from dfs.protocol.messages.space import SPARED_MS, TrashCause, TrashState
+from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 
 MIN_TRASH_FILES = 50_000  # that the trash may hold, however little space the tables have
@@ -97,9 +99,34 @@ async def will_yield(leader: Leader, need: Need) -> bool:
     return any(margins.without(uploads.foreign_to(folder)).for_writer(need) for folder in folders)
 
 
+def expects_a_disk(leader: Leader) -> bool:
+    """Whether some disk should soon be heard again, as after a reboot or an election.  Its space and its copies are
+    missing only for a moment, so the trash ends meanwhile only for a writer that waits.
+    """
+
+    def is_expected(view: NodeView) -> bool:
+        if view.state is NodeState.SUSPECT:  # one that has trouble answers, and may be avoided for good
+            entry = leader.services.roster.entry(view.number)
+            return entry is not None and not entry.trouble
+        is_unheard = view.state is NodeState.ALIVE and not view.total
+        return is_unheard or view.is_awaited or view.state is NodeState.MAINTENANCE
+
+    return any(map(is_expected, leader.views()))
+
+
+def yields_to_copies(leader: Leader, margins: Margins) -> bool:
+    """Whether the trash ends for copies beyond the write quorum.  A chunk without redundancy is a reason only if no
+    other disk can take its copy, and the owner has not accepted single copies by a write quorum of 1.
+    """
+    planner = leader.repair_planner
+    accepts_singles = leader.services.config.write_quorum.of(DEFAULT_COPIES) == 1
+    single = 0 if accepts_singles else planner.unplaceable_singles()
+    return margins.is_worth_the_trash(evolve(planner.debt(), single=single))
+
+
 def disks_to_keep_free(leader: Leader, margins: Margins, copies: int) -> int:
     """On how many disks the trash keeps space for new files, which should get so many ``copies``."""
-    return copies if margins.is_worth_the_trash(leader.repair_planner.debt()) else leader.write_quorum(copies)
+    return copies if yields_to_copies(leader, margins) else leader.write_quorum(copies)
 
 
 async def end_early(leader: Leader, files: tuple[int, ...], cause: TrashCause) -> int:
@@ -114,7 +141,7 @@ async def state(leader: Leader, head: Head) -> TrashState:
     files = head.waiting + head.stand_ins
     bound = limit(leader, head) if head.keep_ms > SPARED_MS else None
     threat = None
-    if await _lacks_disks(leader, head):
+    if not expects_a_disk(leader) and await _lacks_disks(leader, head):
         threat = TrashCause.DISKS
     elif bound and files > bound.files:
         oldest = await read_stale(queries.next_in_trash, 1)  # none if a restore has spared them all

@@ -11,19 +11,30 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.background import space
 from dfs.metaserver.healing.debt import Debt
 from dfs.metaserver.leader.space import Margins, ReturningSpace
+from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol.messages import DeleteFile
 from dfs.protocol.values import NodeState
+from dfs.runtime.options import WriteQuorum
 
 TOTAL = 1 << 40
 MARKS = watermarks_of(TOTAL)
+MAJORITY = WriteQuorum("majority")
 NO_DEBT = Debt(0, 0, 0, 0, 0, False)
 
 
+def view(number, state=NodeState.ALIVE, total=TOTAL, is_awaited=False):
+    return NodeView(number, "", state, total, total, 0, is_awaited=is_awaited)
+
+
 class FreeSpaceTests(SynchronousTestCase):
-    def waiting(self, missing):
-        """The names that still wait, where the only disk is so many chunks below the mark of the trash."""
+    def waiting(self, missing, others=(), debt=NO_DEBT, stuck=0, quorum=MAJORITY):
+        """The names that still wait, where the first disk is so many chunks below the mark of the trash.
+
+        :param others: the views of further disks, which are empty.
+        :param stuck: how many of the chunks without redundancy have no place.
+        """
         bench = Bench()
         bench.nodes(3)
         bench.do(commands.SetTrashTime(60_000))
@@ -37,15 +48,22 @@ class FreeSpaceTests(SynchronousTestCase):
             propose=lambda command, _: succeed(bench.do(command)),
         )
         disk = SimpleNamespace(total=TOTAL, used=5 * CHUNK, available=MARKS.trash - missing * CHUNK)
-        roster = SimpleNamespace(entry=lambda number: disk, watermarks=lambda entry: MARKS)
+        disks = {1: disk}
+        for each in others:
+            disks[each.number] = SimpleNamespace(total=each.total, used=0, available=each.total, trouble="")
+        roster = SimpleNamespace(entry=disks.get, watermarks=lambda entry: MARKS)
+        planner = SimpleNamespace(
+            lacks_free_space=lambda: bool(debt.bytes), debt=lambda: debt, unplaceable_singles=lambda: stuck
+        )
+        config = SimpleNamespace(write_quorum=quorum)
         leader = SimpleNamespace(
             active=True,
             leases=None,
-            views=lambda: (SimpleNamespace(number=1, state=NodeState.ALIVE),),
-            services=SimpleNamespace(database=database, roster=roster, seconds=lambda: 1.0),
+            views=lambda: (view(1), *others),
+            services=SimpleNamespace(database=database, roster=roster, config=config, seconds=lambda: 1.0),
             write_quorum=lambda copies: 1,
             head=SimpleNamespace(read_stale=lambda: database.read_stale(queries.head)),
-            repair_planner=SimpleNamespace(lacks_free_space=lambda: False, debt=lambda: NO_DEBT),
+            repair_planner=planner,
             returning=ReturningSpace(),
             feature_level=SimpleNamespace(has=lambda level: True),
             is_freeing_space=lambda: False,
@@ -75,6 +93,29 @@ class FreeSpaceTests(SynchronousTestCase):
             ({"scanning": True}, False),
         ):
             self.assertIs(margins.is_worth_the_trash(evolve(NO_DEBT, **debt)), expected, debt)
+
+    def test_disk_that_is_expected_back(self):
+        """A reboot or an election costs no deleted file.  A disk that is dead for good does."""
+        for other, expected in (
+            (view(2, NodeState.SUSPECT), "abcde"),
+            (view(2, NodeState.MAINTENANCE), "abcde"),
+            (view(2, NodeState.DEAD, is_awaited=True), "abcde"),
+            (view(2, total=0), "abcde"),
+            (view(2, NodeState.DEAD), "bcde"),
+        ):
+            self.assertEqual(self.waiting(1, [other]), expected, other)
+
+    def test_single_copies_with_a_place(self):
+        """While healing fills a new disk, a small one that is full of present files costs no deleted file."""
+        debt = evolve(NO_DEBT, bytes=TOTAL, single=5)
+        left = [self.waiting(1, [view(2), view(3)], debt, stuck) for stuck in (0, 1)]
+        self.assertEqual(left, ["abcde", "bcde"])
+
+    def test_accepted_single_copies(self):
+        """An owner who goes on with one copy beside a disk that is too small keeps the trash."""
+        debt = evolve(NO_DEBT, bytes=TOTAL, single=5)
+        left = [self.waiting(1, [view(2)], debt, 5, quorum) for quorum in (MAJORITY, WriteQuorum("count", 1))]
+        self.assertEqual(left, ["bcde", "abcde"])
 
     def test_no_more_than_is_missing(self):
         """A full disk takes the oldest deleted files along, in three copies each, and leaves the others."""
