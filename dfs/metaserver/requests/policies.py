@@ -9,7 +9,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import conversions
+from dfs.metaserver.tables import conversions, space
 from dfs.metaserver.tables.records import Stage
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, NotReady
@@ -71,7 +71,8 @@ class PolicyRequests:
 
     async def _check_free_space(self, leader: Leader, request: m.SetPolicy) -> None:
         """Refuse a policy under which the folder's files would not fit.  A scheme that takes less space is never
-        refused, because each converted chunk helps.
+        refused, because each converted chunk helps.  The trash does not keep files from their first redundancy: it
+        ends early when healing needs its space.
         """
         policy = request.policy
         if policy is None and request.folder:
@@ -79,6 +80,8 @@ class PolicyRequests:
         if policy is not None:
             former, size = await self._stored(leader, request.folder)
             excess = _excess(leader, former, size, policy.scheme, AUTOMATIC_SHARE if policy.automatic else 1.0)
+            if excess and not request.folder and not former.parity and not policy.scheme.is_coded:
+                excess = max(0, excess - await self._trash_within(leader, size))
             if excess and policy.scheme.overhead > former.overhead:
                 raise does_not_fit(policy.scheme, excess)
 
@@ -91,6 +94,16 @@ class PolicyRequests:
         others = [each.folder for each in await leader.policies()]
         size = await self._database.read_stale(conversions.size_of, folder, others)
         return scheme, min(size, int(sum(view.held for view in leader.views()) / scheme.overhead))
+
+    async def _trash_within(self, leader: Leader, size: int) -> int:
+        """How many of the ``size`` bytes under the default policy would at least be freed by the end of the trash."""
+        others = {each.folder for each in await leader.policies()} - {""}
+        trash = 0
+        folder: str | None = ""
+        while folder is not None:
+            pasts, folder = await self._database.read_stale(space.folder_pasts, folder, leader.now_ms())
+            trash += sum(past.usage.trashed_bytes for past in pasts if past.folder not in others and past.frees_trash)
+        return max(0, size - (await self._database.read_stale(conversions.size_of, "", others) - trash))
 
     async def coding(self, request: m.GetCoding) -> m.Coding:
         leader = self._leading()

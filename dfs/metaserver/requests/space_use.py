@@ -61,7 +61,7 @@ async def _count(leader: Leader) -> SpaceUse:
         for past in pasts:
             versions += past.usage.version_bytes
             snapshots += past.usage.held_bytes
-            trash -= past.usage.trashed_bytes if past.has_history or _has_stuck_mirror(past) else 0
+            trash -= 0 if past.frees_trash else past.usage.trashed_bytes
             of_mirror.update(_kept_by_mirrors(past) if len(past.mirrors) == 1 and not past.has_history else {})
             maybe_of_mirror.update(_kept_by_mirrors(past))
             drop = max(drop, _drop(past), key=lambda each: each[0])

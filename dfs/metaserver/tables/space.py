@@ -44,6 +44,11 @@ class FolderPast:
     may_lock_versions: bool
     mirrors: tuple[MirrorHold, ...]
 
+    @property
+    def frees_trash(self) -> bool:
+        """Whether files that leave the trash soon give their space back."""
+        return not self.has_history and not any(each.is_stuck for each in self.mirrors)
+
 
 def folder_pasts(store: IKeyValueStore, start: str, time_ms: int) -> tuple[list[FolderPast], str | None]:
     """A page of the history usage of folders from ``start`` on, and the folder at which the next page begins."""

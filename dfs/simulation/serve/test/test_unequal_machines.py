@@ -12,6 +12,7 @@ from dfs.runtime.disk_names import disk_of, is_witness, machine_of
 from dfs.serve import members
 from dfs.simulation.serve import unequal
 from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.redundancy import check_redundancy
 from dfs.simulation.serve.test.test_recovery import ServeCase
 from dfs.simulation.world.dice import Dice
 from dfs.test.marks import slow
@@ -97,8 +98,8 @@ class SmallMachineTests(UnequalCase):
 
     @slow
     def test_small_third_machine(self):
-        """It does not raise the copies, is told a better use, and ends the trash only when uploads need it, because
-        a large one is off.  Once it is full, the last disk takes no upload alone."""
+        """It does not raise the copies, is told a better use, and does not end the trash while a large one reboots.
+        Once it is full, the last disk takes no upload alone."""
         self.machine(1)
         second = self.machine(1)
         small = self.small_machine(1)
@@ -108,10 +109,10 @@ class SmallMachineTests(UnequalCase):
 
         self.do(self.owner.delete(second, "files/00"))
         self.fill(small, watermarks_of(SMALL).trash - (1 << 20))
-        self.assertEqual((self.do(self.owner.erased()), self.health().problems), ([], ()))
+        self.assertEqual(self.health().problems, ())
         second.cut_power()
-        self.wait(4 * DEAD_AFTER)
-        self.assertEqual(self.do(self.owner.erased()), ["files/00"])
+        self.wait(2 * DEAD_AFTER)
+        self.assertEqual((self.do(self.owner.erased()), self.health().trash.threat), ([], None))
 
         self.fill(small, 60 << 20)
         self.assertFalse(self.do(self.owner.store(self.owner.machines[0], b"alone")))
@@ -149,6 +150,24 @@ class SmallMachineTests(UnequalCase):
 
         small.files.volume.foreign = 0
         self.assertEqual(set(self.schemes()), {("2 copies", 0)})
+
+    @slow
+    def test_second_disk_is_too_small_for_the_trash(self):
+        """Present files get their second copy if they fit without the trash, and no snapshot keeps that."""
+        nas = self.machine(1)
+        self.write("other/large", bytes(range(256)) * (12 << 12))
+        self.ask(lambda client: client.history.create_snapshot("other/", "kept"))
+        self.ask(lambda client: client.delete("other/large"))
+        small = nas.drives[nas.plug(capacity=SMALL)]
+        small.files.fill(watermarks_of(SMALL).uploads + (8 << 20))
+        nas.start()
+        self.wait(3 * DEAD_AFTER)
+        self.assertEqual(str(self.health().room.scheme), "1 copy")
+
+        small.files.fill(watermarks_of(SMALL).uploads + (8 << 20))  # a member has moved there meanwhile
+        self.ask(lambda client: client.history.delete_snapshot("other/", "kept"))
+        self.assertEqual(set(self.schemes()), {("2 copies", 0)})
+        self.do(check_redundancy(self.owner))
 
     @slow
     def test_trash_on_a_small_disk(self):
