@@ -52,7 +52,7 @@ def measure(side: Dfs, size_mib: int, break_mib: int, outage: float) -> None:
         file.writelines(random.randbytes(MIB) for _ in range(size_mib))
     stored = side.command("put", path, "--name", f"{folder}/film")
     os.unlink(path)
-    side.command("mirror", "add", folder, folder)
+    side.command("mirror", "add", folder, folder, "--no-encrypt", "--no-history")
 
     commands = {
         "mirror": ("mirror", "run", folder, TARGET, "--once"),

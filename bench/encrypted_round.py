@@ -57,10 +57,10 @@ def measure(side: Dfs, size_mib: int, digest: str, kind: str) -> None:
 
     service.tamper = note
     key = ["--backup-key", os.path.join(cluster.folder, f"{kind}.key")]
-    target = ["--to", TARGET, "--endpoint-url", service.url, "--access-key", "key"]
+    target = ["--to", TARGET, "--endpoint-url", service.url, "--access-key", "key", "--no-history"]
     try:
         cluster.dfs(
-            "mirror", "add", "m", "--all", *key, *target, *["--encrypt"] * (kind == "encrypted"), data=b"secret"
+            "mirror", "add", "m", "--all", *key, *target, *["--no-encrypt"] * (kind != "encrypted"), data=b"secret"
         )
         side.until(lambda: "began" in times)
         usage = watch(side.running[0].pid_of("mirrors"), lambda: "ended" in times)

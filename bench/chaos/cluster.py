@@ -98,7 +98,7 @@ class Cluster(Laboratory):
         self.serving(far)
         login = self.ask("user", "add", "near", "--allow", f"{COPY}/:all", **self._home("far"))
         Path(self.folder, FAR_LOGIN).write_text(login)
-        self.ask("mirror", "add", MIRROR[0], BUCKET)
+        self.ask("mirror", "add", MIRROR[0], BUCKET, "--no-history")
         self.ask("mirror", "confirm", MIRROR[0], "--always")
         self.start_mirror()
         self.wait_until_whole()

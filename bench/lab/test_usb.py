@@ -93,7 +93,7 @@ class DrillTests(UsbCase):
     def test_exfat(self):
         """On exFAT every name comes back.  The files lie there under their names, and the former ones in the past."""
         self.plug(ExfatDisk)
-        self.drill()
+        self.drill("--no-encrypt")
         self.assertEqual((self.usb.path / "photos/replaced").read_bytes(), b"new")
         past = [path.read_bytes() for path in self.usb.path.glob(".dfs-past/*/photos/[dr]e[lp]*")]
         self.assertEqual(sorted(past), [b"deleted", b"old"])
@@ -101,7 +101,7 @@ class DrillTests(UsbCase):
     def test_ext4_encrypted(self):
         """An encrypted backup comes back too, and `age` opens a file on the disk."""
         self.plug(LoopDisk)
-        self.drill("--encrypt")
+        self.drill()
         self.assertEqual(run("age", "--decrypt", "--identity", self.key, self.usb.path / "photos/replaced"), "new")
 
 
@@ -110,9 +110,9 @@ class FullTests(UsbCase):
         """The cluster's own disk is refused.  A full one is told of, keeps its copy, and gets the rest later."""
         self.plug(LoopDisk, 64 << 20)
         self.store({"a": b"old"})
-        words = ["mirror", "add", "usb", "photos", "--dir", self.dir, "--to", f"{self.dir}/backup"]
+        words = ["mirror", "add", "usb", "photos", "--no-encrypt", "--dir", self.dir, "--to", f"{self.dir}/backup"]
         self.assertIn(b"where the cluster keeps its own data", self.run_dfs(*words).stderr)
-        self.add()
+        self.add("--no-encrypt")
         self.wait_until_safe()
         filler = self.usb.fill()
         self.store({"a": b"new" * 10_000})

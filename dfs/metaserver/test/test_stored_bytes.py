@@ -17,7 +17,15 @@ from dfs.codec.declare import declared
 from dfs.codec.test.values import values
 from dfs.metaserver.apply import answers, commands, table
 from dfs.metaserver.tables import audit, raft_snapshot, schema
-from dfs.metaserver.tables.records import AccountRecord, FolderRecord, Head, KeyRecord, NotifyRecord, RenameRecord
+from dfs.metaserver.tables.records import (
+    AccountRecord,
+    FolderRecord,
+    Head,
+    KeyRecord,
+    NotifyRecord,
+    RenameRecord,
+    TargetRecord,
+)
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, InternalError
@@ -91,6 +99,14 @@ class StoredBytesTests(SynchronousTestCase):
             (53, m.DeleteFiles(operation, (), keeps_trash=True), "000001"),
         ):
             self.assertEqual(table.CODECS[code].encode(command).hex(), "01" + "00" * 40 + tail)
+
+    def test_accepted_weaknesses(self) -> None:
+        """What the owner accepts of a mirror follows the bytes of earlier releases."""
+        note = m.NoteMirror(m.Operation(bytes(16), 0, 0), "", "", None, None, True, False, True)
+        self.assertEqual(table.CODECS[156].encode(note).hex(), "01" + "00" * 46 + "01000101")
+        earlier = schema.MIRROR_TARGETS.codec.encode(TargetRecord())
+        accepted = TargetRecord(m.MirrorDetails(accepts_no_history=True))
+        self.assertEqual(schema.MIRROR_TARGETS.codec.encode(accepted), earlier + bytes.fromhex("000100"))
 
     def test_secrets_of_level_10(self) -> None:
         """A sealed target of notifications and the maker of a key follow the bytes of earlier releases."""

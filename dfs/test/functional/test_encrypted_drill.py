@@ -67,7 +67,7 @@ class EncryptedDrillTests(GuideCase):
     def back_up(self, *more):
         """Add the mirror, and wait for its first round.  Returns what the command printed."""
         target = "--to", "s3://backup", "--endpoint-url", self.url, "--access-key", KEYS[0]
-        said = self.dfs("mirror", "add", "cloud", "--all", "--encrypt", *target, *more, data=KEYS[1].encode())
+        said = self.dfs("mirror", "add", "cloud", "--all", *target, *more, data=KEYS[1].encode())
         self.until(lambda: json.loads(self.dfs("mirror", "list", "--json"))["state"] == "current", "the first round")
         return said
 

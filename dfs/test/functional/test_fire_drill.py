@@ -24,7 +24,7 @@ region = us-east-1
 aws_access_key_id = {}
 aws_secret_access_key = {}
 """
-ADD = "dfs mirror add cloud --all --backup-key backup.key\n"
+ADD = "dfs mirror add cloud --all --backup-key backup.key --no-encrypt --no-history\n"
 RUN = "dfs mirror run cloud s3://backup --profile offsite --once"
 BACK_UP = f"{ADD}{RUN}\ndfs mirror check cloud s3://backup --profile offsite\n"
 RESTORE = "dfs mirror restore s3://backup --all --backup-key backup.key --profile offsite\n"

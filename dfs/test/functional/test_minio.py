@@ -128,7 +128,7 @@ class MinioTests(GuideCase):
         self.assertEqual(bucket_contents(ours, "photos"), photos)
         self.emptied_buckets(minio, ours, switch)
 
-        minio.create_bucket(Bucket="backup")
+        minio.create_bucket(Bucket="backup", ObjectLockEnabledForBucket=True)
         own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
         self.environment |= own  # the flags count before them
         ours.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "site", "Value": "first"}]})

@@ -268,7 +268,7 @@ class SettingsTests(GuideCase):
 
     def mirror(self, buckets):
         """Into the other cluster."""
-        run = "fs.mirrors.add({0!r}, {0!r}); fs.mirrors.run({0!r}, 'dfs:copy-{0}', target_login={1!r})"
+        run = "fs.mirrors.add({0!r}, {0!r}); fs.mirrors.run({0!r}, 'dfs:copy-{0}', target_login={1!r}, history=False)"
         self.python(run.format(bucket, self.target_login) for bucket in buckets)
 
     def restore(self, bucket, row):

@@ -4,6 +4,8 @@ import os
 import signal
 from pathlib import Path
 
+from attrs import evolve
+
 from dfs.test.functional.served import ServeCase
 from dfs.test.functional.test_fire_drill import StandInCase
 
@@ -60,6 +62,7 @@ class ServedMirrorTests(ServeCase):
             self.until(lambda: self.run_dfs("cat", copy, *there).stdout == b"text", f"the copy of {name}")
 
         target = "--to", "s3://backup", "--endpoint-url", f"http://{self.address(2)}:9000", "--interval", "0.2"
+        target += ("--no-encrypt", "--no-history")
         add = "mirror", "add", "cloud", "--all", *target, "--leave-out", "camera", "--access-key", "first-key"
         said = self.dfs(*add, data=b"a wrong secret", code=7)
         self.assertIn("the access key and its secret", said)
@@ -120,6 +123,7 @@ class ManualTests(StandInCase):
         def wait_until_current():
             self.until(lambda: "): current" in self.dfs("mirror", "list"), "a current mirror")
 
+        self.service.profile = evolve(self.service.profile, versions="listed")
         self.start_cluster()
         self.dfs("put", "-", "photos/1", data=b"text")
         type_with_secret(add)

@@ -108,7 +108,7 @@ class VersionedBucketTests(RansomwareCase):
         self.finish_round()
         self.assertIs(self.document("mirror", "list")["keeps_past"], True)
         minio.create_bucket(Bucket="plain")
-        plain = "dfs mirror run plain s3://plain/photos --profile rescue --once"
+        plain = "dfs mirror run plain s3://plain/photos --profile rescue --once --no-encrypt --no-history"
         self.assertIn("keeps no past", self.type(f"dfs mirror add plain photos\n{plain}")[1])
         self.assertIn("the target keeps no history", self.dfs("status"))
         before = self.attack()

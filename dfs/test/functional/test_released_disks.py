@@ -369,6 +369,15 @@ class SeventhReleaseTests(DisksCase):
             self.until(lambda restore=restore: self.run_dfs(*restore).returncode == 0, f"a round of {mirror}")
             self.assertEqual(self.dfs("cat", f"scratch/{mirror}/later"), "later\n")
 
+        def problems():
+            return " ".join(self.dfs("status").split())
+
+        for flag in ("--no-encrypt", "--no-history"):
+            advised = f"mirror change cloud {flag}"
+            self.until(lambda advised=advised: f"`dfs {advised}`" in problems(), f"the problem that {flag} ends")
+            self.dfs(*advised.split())
+        self.until(lambda: "dfs mirror change" not in problems(), "a status without those problems")
+
     def test_encrypted_folder(self):
         """A new cluster gets the files, their past and the users from the folder, with the backup key alone."""
         unpack(self, self.commit, "sqlite-plain")

@@ -6,6 +6,7 @@ catalog    where the buckets of a mirror of all buckets lie, and what the state 
 keys       finds the key of an encrypted copy, and has `state` check it
 past       the snapshots or versions of the copy, and the copy as of a time
 removable  a folder as the target: its preparation, and whether its disk is there
+safeguards gives a new bucket a history; refuses a first run that is readable or has none, unless that is accepted
 descent    checks that the source still has all that the copy was given
 take_over  checks that a copy which is taken over is not newer than the source
 census     counts the folder's files, so that a copy that lacks some is noticed

@@ -19,7 +19,7 @@ class BackupTests(BrowserCase):
             self.press("Download backup.key", "link")
         path = os.path.abspath(self.mktemp())
         download.value.save_as(path)
-        self.sees("dialog code", Path(path).read_text().strip())
+        self.sees("dialog code", Path(path).read_text().splitlines()[-1])
         self.page.get_by_label("I have saved the key").check()
         self.press("Begin")
         expect(self.page.locator("dialog")).to_have_count(0)
@@ -74,23 +74,28 @@ class BackupTests(BrowserCase):
         self.assertEqual([each.url for each in answers if SECRET in each.text()], [])
 
     def test_usb_disk(self):
-        """A folder is not encrypted unless that is chosen.  The page says when its disk is safe to unplug."""
-        (disk,) = self.drives("usb")
+        """A folder is encrypted too, and the page says when to unplug its disk.  A second one takes the same key."""
+        disk, second = self.drives("usb", "usb2")
         self.open_served("disk1")
         self.sites.append("blob:")
         self.upload(self.local("file", 1000), "photos/a")
         self.press("Backup", "link")
         self.page.get_by_label("A folder, such as a USB disk").check()
-        expect(self.page.get_by_label("Encrypt the files")).not_to_be_checked()
-        self.page.get_by_label("Encrypt the files").check()
+        expect(self.page.get_by_label("Encrypt the files")).to_be_checked()
         self.answer("Folder on the server", disk, "Begin the backup")
         first = self.page.locator("dialog code").inner_text()
         self.look("backup-key")
         self.press("Cancel")
 
         key = self.begin()
-        self.assertEqual(Path(key).read_text().strip(), first)
+        self.assertEqual(Path(key).read_text().splitlines()[-1], first)
         self.sees(".mirrors", "usb is up to date")
         self.sees(".mirrors", "The disk is safe to unplug.")
         self.look("backup-usb")
         self.assertTrue(self.document("mirror", "test", disk, "--backup-key", key)["passed"])
+
+        self.page.get_by_label("A folder, such as a USB disk").check()
+        self.page.get_by_label("Backup key that you saved").fill(first)
+        self.answer("Folder on the server", second, "Begin the backup")
+        self.sees(".mirrors", "usb2 is up to date")
+        self.assertTrue(self.document("mirror", "test", second, "--backup-key", key)["passed"])

@@ -55,6 +55,7 @@ class BackupTests(ConsoleCase):
             "name": "all",
             "address": "/mnt/usb",
             "encrypt": False,
+            "history": True,
             "key": "k",
             "leave_out": ["box/"],
             "include": [],

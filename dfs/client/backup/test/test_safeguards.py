@@ -1,0 +1,202 @@
+"""A backup is encrypted and has a history, unless the owner accepts less.  One key serves all backups."""
+
+import io
+import os
+import shutil
+import subprocess
+import sys
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+
+from twisted.trial.unittest import SkipTest
+
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.mirror import clusters, key_file, records
+from dfs.client.backup.mirrors import Target
+from dfs.client.backup.target import removable
+from dfs.client.backup.target.safeguards import HISTORY_RULE
+from dfs.client.backup.test.test_removable import UsbCase
+from dfs.client.errors import BadRequest
+from dfs.client.sync.test.services import AMAZON, R2, Answer, Stored, document, elements, error
+from dfs.client.sync.test.test_services import TARGET, ServiceCase
+from dfs.metaserver.background import feed_readers
+from dfs.protocol.security.backup_keys import BackupKey
+
+
+class SafeguardCase(ServiceCase):
+    def setUp(self):
+        super().setUp()
+        self.serve(AMAZON)
+        self.do(self.fs.mirrors.remove("m"))
+        self.patch(clusters, "read_secret_key", lambda: "secret")
+        self.key = Path(self.mktemp()).absolute()
+        self.patch(records, "KEY_FILE", str(self.key))
+
+    def add(self, words="cloud --all", to="s3://backup"):
+        return self.mirror(f"add {words} --to {to} --endpoint-url {self.service.url} --access-key key")
+
+    def refusal(self, act, *given):
+        refused = self.assertRaises((BadRequest, CommandFailed, UsageError), act, *given)
+        return f"{refused}; {refused.hint}"
+
+    def alarm(self, name="cloud"):
+        return feed_readers._unsafe(self.do(self.fs.mirrors.find(name)))
+
+
+class EncryptionTests(SafeguardCase):
+    def test_by_default(self):
+        """The files are encrypted without a flag.  The key's file says how to restore, and `age` reads it."""
+        self.add()
+        self.assertNotIn("AGE-SECRET-KEY", self.out.getvalue() + self.errors.getvalue())  # this is no terminal
+        self.mirror("run cloud --once")
+        self.assertEqual(self.alarm(), "")
+        stored = self.service.objects()["a/kept"].body
+        self.assertNotIn(b"kept", stored)
+        self.assertIn("dfs mirror restore s3://backup --all --backup-key", self.key.read_text())
+        if not (age := shutil.which("age", path=os.defpath)):
+            raise SkipTest("age is not installed")
+        opened = subprocess.run([age, "--decrypt", "--identity", self.key], input=stored, capture_output=True)
+        self.assertEqual(opened.stdout, b"kept")
+
+    def test_what_cannot_be_encrypted(self):
+        """One bucket, a target that is not stored, and a new place for a plain mirror each need --no-encrypt."""
+        self.assertIn("--no-encrypt", self.refusal(self.add, "one a"))
+        target = Target(TARGET, self.service.url, "key", "secret")
+        self.assertIn("--no-encrypt", self.refusal(self.do, self.fs.mirrors.set_up("one", target, folder="a")))
+        self.mirror("add one a")
+        self.assertIn("--no-encrypt", self.refusal(self.do, self.fs.mirrors.set_target("one", target)))
+        for _ in range(2):  # a refused run does not count as one that has begun
+            self.assertIn("--no-encrypt", self.refusal(self.mirror, f"run one {TARGET}"))
+        self.assertEqual(self.service.objects(), {})
+
+        self.mirror(f"run one {TARGET} --once --no-encrypt")
+        self.mirror(f"run one {TARGET} --once")
+        self.assertEqual(self.alarm("one"), "")
+
+    def test_plain_target_keeps_its_kind(self):
+        """A take-over of a plain backup asks for --no-encrypt, and an encrypted mirror refuses that flag."""
+        self.add("cloud --all --no-encrypt")
+        self.mirror("run cloud --once")
+        self.assertIn("add --no-encrypt", self.refusal(self.add, "next --all --take-over"))
+        self.add("next --all", "s3://backup/next")
+        self.assertIn("stays so", self.refusal(self.mirror, "change next --no-encrypt"))
+
+
+class KeyTests(SafeguardCase):
+    def test_one_key(self):
+        """One file opens an encrypted backup and a plain one, but no plain one that was made with another key."""
+        other = self.mktemp()
+        self.add("cloud --all", "s3://backup/cloud")
+        self.assertFalse(self.add("plain --all --no-encrypt", "s3://backup/plain")["new_key"])
+        self.add(f"other --all --no-encrypt --backup-key {other}", "s3://backup/other")
+        for name in ("cloud", "plain", "other"):
+            self.mirror(f"run {name} --once")
+        for name in ("cloud", "plain"):
+            self.assertTrue(self.mirror(f"test s3://backup/{name} --backup-key {self.key}")["passed"])
+        refusal = self.refusal(self.mirror, f"test s3://backup/other --backup-key {self.key}")
+        self.assertIn("is not encrypted, so it has another key", refusal)
+
+    def test_no_second_key_unasked(self):
+        """In a folder without the key's file, a second backup asks for that file."""
+        self.add()
+        self.key.unlink()
+        self.assertIn("--backup-key FILE", self.refusal(self.add, "second --all", "s3://backup/second"))
+        self.assertIn("has a backup key already", self.refusal(self.do, self.fs.mirrors.add_all("second")))
+
+    def test_terminal(self):
+        """The key is shown, and the mirror is added only after a yes."""
+        for module in (records, key_file):
+            self.patch(module, "can_ask", lambda options: True)
+        self.patch(sys, "stdin", io.StringIO("\ny\n"))
+        self.assertIn("no backup was added", self.refusal(self.add))
+        self.assertEqual((self.do(self.fs.mirrors.list()), self.key.exists()), ([], False))
+        self.add()
+        self.assertIn(BackupKey.parse(self.key.read_text()).line(), self.errors.getvalue())
+
+
+class HistoryTests(SafeguardCase):
+    def unversioned(self, status="", rule=""):
+        """Have the bucket answer as one without versioning does.  Returns what is set there, in order."""
+        bucket = SimpleNamespace(status=status, set=[])
+
+        def answer(request, usual):
+            setting = next((each for each in ("versioning", "lifecycle") if each in request.query), "")
+            if setting and request.method == "PUT":
+                bucket.set.append(setting)
+                bucket.status = "Enabled" if setting == "versioning" else bucket.status
+                return Answer(200, {"content-length": "0"})
+            if setting == "versioning":
+                return document("VersioningConfiguration", bucket.status and elements(Status=bucket.status))
+            if setting and rule:
+                return document("LifecycleConfiguration", f"<Rule>{elements(ID=rule)}</Rule>")
+            return error(404, "NoSuchLifecycleConfiguration") if setting else usual
+
+        self.service.tamper = answer
+        return bucket.set
+
+    def test_new_bucket(self):
+        """A new bucket gets a rule and then versioning, also after a try that got only as far as the rule."""
+        changed = self.unversioned(rule=HISTORY_RULE["ID"])
+        self.assertTrue(self.add()["keeps_past"])
+        self.assertEqual(changed, ["lifecycle", "versioning"])
+
+    def test_bucket_in_use(self):
+        """A bucket that may hold another's data or rules is refused, and not changed."""
+        for to, state in (TARGET, {}), ("s3://backup", {"status": "Suspended"}), ("s3://backup", {"rule": "theirs"}):
+            changed = self.unversioned(**state)
+            self.assertIn("--no-history", self.refusal(self.add, "cloud --all", to))
+            self.assertEqual(changed, [])
+        changed = self.unversioned()
+        self.service.buckets["backup"]["theirs"] = [Stored("theirs", b"theirs")]
+        self.assertIn("--no-history", self.refusal(self.add))
+        self.assertEqual((changed, self.do(self.fs.mirrors.list()), self.key.exists()), ([], [], False))
+
+    def test_accepted(self):
+        """--no-history leaves the bucket as it is, and holds for that place alone."""
+        changed = self.unversioned()
+        self.add("cloud --all --no-history")
+        self.mirror("run cloud --once")
+        self.assertEqual((changed, self.alarm()), ([], ""))
+        self.assertIn("--no-history", self.refusal(self.mirror, "change cloud --to s3://backup/moved"))
+
+    def test_keys_may_not_ask(self):
+        """The version id of a written object tells then."""
+
+        def answer(version, request, usual):
+            if "versioning" in request.query:
+                return error(403, "AccessDenied")
+            return Answer(usual.status, usual.headers | {"x-amz-version-id": version}, usual.body)
+
+        self.service.tamper = partial(answer, "null")
+        self.assertIn("--no-history", self.refusal(self.add))
+        self.service.tamper = partial(answer, "v1")
+        self.assertTrue(self.add()["keeps_past"])
+
+    def test_first_run(self):
+        """A target that is not stored is refused too, in a bucket and in a second cluster."""
+        self.serve(R2)
+        self.mirror("add one a")
+        self.logins["far"] = self.do(self.fs.users.add("far", ["b/:all"]))
+        for words in (f"{TARGET} --no-encrypt", "dfs:b --to far"):
+            self.assertIn("--no-history", self.refusal(self.mirror, f"run one {words} --once"))
+        self.mirror(f"run one {TARGET} --once --no-history")
+
+    def test_history_ends(self):
+        """A mirror whose target has lost its versioning goes on, and is a problem until that is accepted."""
+        self.add()
+        self.unversioned("Suspended")
+        self.mirror("run cloud --once")
+        self.assertIn("`dfs mirror change cloud --no-history`", self.alarm())
+        self.mirror("change cloud --no-history")
+        self.assertEqual(self.alarm(), "")
+
+
+class OwnDiskTests(UsbCase):
+    def test_still_missing(self):
+        """A copy on a disk of the cluster is made, but its buckets have no backup."""
+        for is_shared, missing in (True, ["a/"]), (False, []):
+            self.patch(removable, "_is_on_one_of", lambda *given, is_shared=is_shared: is_shared)
+            self.round()
+            found = [each.folder for each in self.do(self.fs.mirrors.unprotected()).buckets]
+            self.assertEqual((self.status().shares_disk, found), (is_shared, missing))
