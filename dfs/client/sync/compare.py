@@ -354,9 +354,7 @@ class TreeComparison:
         seen = self.seen
         if seen.target_ns and target.changed_ns > seen.target_ns:
             return True
-        if seen.source_ns and source.info is None:  # both times are of this machine, so the cluster's clock may differ
-            return source.changed_ns > seen.source_ns
-        return source.changed_ns > max(target.changed_ns, seen.source_ns)
+        return source.changed_ns > (seen.source_ns or target.changed_ns)  # a copy may end after its source has changed
 
 
 def _counterpart(name: str) -> str:

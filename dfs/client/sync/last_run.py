@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import hashlib
 import os
-import time
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 from attrs import frozen
 
 CLOCK_STEP_NS = 2 * 10**9  # the coarsest times that a file system keeps
+MAX_NOTES = 1000  # a job that syncs to a new folder each time leaves a note each time
 
 
 @frozen
@@ -38,6 +39,10 @@ class LastRun:
     folder: str
     sync: str
     fetches: bool
+    wall_time: Callable[[], float]
+
+    def now_ns(self) -> int:
+        return int(self.wall_time() * 10**9)
 
     def seen(self) -> Seen:
         """What need not be read again.  A run changes its target until it ends, and the source of the other direction
@@ -49,11 +54,20 @@ class LastRun:
 
     def save(self, began_ns: int) -> None:
         """Note a run that ends now."""
+        self._write(began_ns, self.now_ns())
+
+    def distrust(self) -> None:
+        """Have the next run compare all bytes, as if the last one had been in 1970."""
+        self._write(1, 1)
+
+    def _write(self, began_ns: int, ended_ns: int) -> None:
         with suppress(OSError):  # as where the home folder cannot be written
             path = self._path(self.fetches)
             os.makedirs(self.state_folder, 0o700, exist_ok=True)
             path.parent.mkdir(0o700, exist_ok=True)
-            path.write_text(f"{began_ns} {time.time_ns()}", "ascii")
+            path.write_text(f"{began_ns} {ended_ns}", "ascii")
+            for unused in sorted(path.parent.iterdir(), key=os.path.getmtime)[:-MAX_NOTES]:
+                unused.unlink()
 
     def _times(self, fetches: bool) -> tuple[int, int]:
         """When the last run in this direction began and ended, or zeros."""
@@ -61,7 +75,7 @@ class LastRun:
             began_ns, ended_ns = map(int, self._path(fetches).read_text("ascii").split())
         except (OSError, ValueError):
             return 0, 0
-        if not began_ns <= ended_ns <= time.time_ns():  # the clock was set back
+        if not began_ns <= ended_ns <= self.now_ns():  # the clock was set back
             return 0, 0
         return began_ns - CLOCK_STEP_NS, ended_ns
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -138,8 +137,8 @@ class _Sides:
         route = (ToDisk if fetches else FromDisk)(self.client, transfer, self.runtime, options.prefix, folder, below)
         source, target = (route.stored, route.local) if fetches else (route.local, route.stored)
         sync = repr((cluster_id, options.prefix, options.exclude))
-        last_run = LastRun(self.client.state_folder, folder, sync, fetches)
-        began_ns = time.time_ns()
+        last_run = LastRun(self.client.state_folder, folder, sync, fetches, self.runtime.wall_time)
+        began_ns = last_run.now_ns()
         comparison = TreeComparison(
             source,
             target,
@@ -161,6 +160,8 @@ class _Sides:
             except DiskError as error:
                 raise LocalFileError(f"cannot make the folder {given}: {error.reason}", "choose another one") from error
 
+        if fetches and options.is_past and not options.dry_run:
+            await threads.run(last_run.distrust)
         run = Sync(route, comparison, self.observer, options.dry_run)
         await run.run(is_new=not kind)
         if not (run.has_failed or options.dry_run or options.is_past):

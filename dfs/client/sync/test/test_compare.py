@@ -48,14 +48,14 @@ class CaseTests(SynchronousTestCase):
 
 
 class SameSizeAndTimeTests(SynchronousTestCase):
-    def is_read(self, source_ns, target_ns, seen):
-        """Whether the bytes of a local file and its copy are compared, if they last changed at these times."""
+    def is_read(self, source_ns, target_ns, seen, source_info=None):
+        """Whether the bytes of a file and its copy are compared, if they last changed at these times."""
 
-        async def level(changed_ns, folder):
-            return {"": Entry(), "file": Entry(1, 1, changed_ns=changed_ns)}
+        async def level(changed_ns, info, folder):
+            return {"": Entry(), "file": Entry(1, 1, info=info, changed_ns=changed_ns)}
 
         async def first():
-            sides = partial(level, source_ns), partial(level, target_ns)
+            sides = partial(level, source_ns, source_info), partial(level, target_ns, None)
             return [
                 each async for each in TreeComparison(*sides, True, False, False, Excludes([]), seen=seen).changes()
             ]
@@ -71,3 +71,7 @@ class SameSizeAndTimeTests(SynchronousTestCase):
         """A file is read if either side has changed since the last run, and only then."""
         found = [self.is_read(*times, Seen(10, 20)) for times in ((9, 5), (9, 19), (11, 19), (9, 21))]
         self.assertEqual(found, [False, False, True, True])
+
+    def test_replaced_during_download(self):
+        """A stored file is read if it was replaced while the last run fetched its former bytes."""
+        self.assertTrue(self.is_read(15, 19, Seen(10, 20), source_info=object()))
