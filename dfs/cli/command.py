@@ -120,6 +120,7 @@ class Command(NamedTuple):
     :ivar progress: the label of the progress line.  Without one, no progress is shown.
     :ivar if_interrupted: the hint that is printed after Ctrl-C.
     :ivar needs_cluster: false for a command that also runs while the cluster does not answer.
+    :ivar waits_longer: some of its calls wait for longer than DFS_PATIENCE.
     """
 
     run: Callable[..., Any]
@@ -129,6 +130,7 @@ class Command(NamedTuple):
     progress: str = ""
     if_interrupted: str = ""
     needs_cluster: bool = True
+    waits_longer: bool = False
 
 
 class Action(NamedTuple):

@@ -62,7 +62,8 @@ async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime,
                 stack.push_async_callback(client.close)
             else:
                 if not options.json:
-                    stack.enter_context(explained(runtime.reactor, client.obstacle, settings[PATIENCE], bar.end))
+                    timeout = None if options.chosen.waits_longer else settings[PATIENCE]
+                    stack.enter_context(explained(runtime.reactor, client.obstacle, timeout, bar.end))
                 await stack.enter_async_context(client)
         try:
             return await call(options, settings=settings, bar=bar, say=say, **offered)

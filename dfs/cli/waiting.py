@@ -17,22 +17,23 @@ QUIET_SECONDS = 2.0
 
 @contextmanager
 def explained(
-    reactor: Any, obstacle: Callable[[float], str], timeout: float, at_first: Callable[[], None]
+    reactor: Any, obstacle: Callable[[float], str], timeout: float | None, at_first: Callable[[], None]
 ) -> Iterator[None]:
     """Within this block, print on stderr what the command is waiting for, each time that it begins to wait.
 
     :param obstacle: see dfs.client.api.Client.obstacle.
-    :param timeout: seconds after which the command gives up.
+    :param timeout: seconds after which the command gives up, or None if that depends on the call.
     :param at_first: called before anything is printed (it ends a progress line).
     """
     reported = ""
+    limit = "" if timeout is None else f", for at most {timeout:g} s"
 
     def poll() -> None:
         nonlocal reported
         found = obstacle(QUIET_SECONDS)
         if found and not reported:
             at_first()
-            sys.stderr.write(f"dfs: still waiting, for at most {timeout:g} s: {printable(found)}\n")
+            sys.stderr.write(f"dfs: still waiting{limit}: {printable(found)}\n")
             sys.stderr.flush()
         reported = found
 

@@ -26,3 +26,11 @@ class WaitingTests(SynchronousTestCase):
         self.assertEqual(lines[0], "dfs: still waiting, for at most 30 s: meta-1 is\\ndown")
         self.assertEqual((len(lines), len(ended), ended[0]), (2, 2, ""))
         self.assertEqual(clock.getDelayedCalls(), [])
+
+    def test_no_single_limit(self) -> None:
+        """A command whose calls have different limits names none."""
+        err, clock = io.StringIO(), Clock()
+        self.patch(sys, "stderr", err)
+        with explained(clock, lambda after: "no room", None, lambda: None):
+            clock.advance(1)
+        self.assertEqual(err.getvalue(), "dfs: still waiting: no room\n")
