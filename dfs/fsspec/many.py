@@ -6,7 +6,7 @@ A callback of fsspec counts the files, and has a branch for the bytes of each.
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -22,6 +22,8 @@ from dfs.client.progress import Observer, Progress
 from dfs.client.threaded.reactor_thread import reactor_thread
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
+from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import Properties
 
 
@@ -42,16 +44,21 @@ def goes_with_others(path: str) -> bool:
     return os.path.isfile(path) and os.path.getsize(path) < MAX_BYTES
 
 
+def _report(callback: Any, end: Ended, source: str, target: str) -> None:
+    """Tell an fsspec callback of a file that has moved, or raise its error."""
+    if end.error is not None:
+        raise end.error
+    with callback.branched(source, target) as child:
+        child.set_size(end.size)
+        child.absolute_update(end.size)
+    callback.relative_update(1)
+
+
 def put_together(client: blocking.BlockingClient, paths: Mapping[str, str], callback: Any) -> None:
     """Store local files in place of what is there.  ``paths`` has the path for each name."""
 
     def ended(end: Ended) -> None:
-        if end.error is not None:
-            raise end.error
-        with callback.branched(end.path, end.name) as child:
-            child.set_size(end.size)
-            child.absolute_update(end.size)
-        callback.relative_update(1)
+        _report(callback, end, end.path, end.name)
 
     client.trees.upload([Pair(path, name) for name, path in paths.items()], ended, replace=True)
 
@@ -69,6 +76,19 @@ def _make_folders(client: blocking.BlockingClient, names: Mapping[str, str]) -> 
             raise OSError(error.errno, error.reason, folder) from error
 
 
+def tree_of(name: str, path: str) -> tuple[str, str] | None:
+    """The topmost folders, stored and local, below which a name and an absolute path are equal.  None if the file gets
+    another name.
+    """
+    if os.path.basename(name) != os.path.basename(path):
+        return None
+    stored = name.split("/")
+    while stored and stored[-1] and stored[-1] == os.path.basename(path):
+        stored.pop()
+        path = os.path.dirname(path)
+    return "".join(f"{part}/" for part in stored), path
+
+
 def get_together(
     client: blocking.BlockingClient, pairs: Sequence[tuple[str, Any]], callback: Any
 ) -> list[tuple[str, Any]]:
@@ -81,10 +101,17 @@ def get_together(
     _make_folders(client, names)
     budget = Budget(PARALLEL_FILES)
     window = Window(reactor_thread().reactor, PARALLEL_FILES)
+    small: dict[tuple[str, str], list[tuple[FileInfo, Any]]] = {}  # those of one tree share their syncs
 
     async def download(client: api.Client, name: str, path: Any) -> None:
         with callback.branched(name, path) as child:
             await client.download(name, path, force=True, progress=observer_of(child))
+
+    async def get_alone(client: api.Client, file: tuple[FileInfo, Any]) -> None:
+        info, path = file
+        work = partial(download, client, info.name, path)
+        await budget.holding(info.size, info.chunk_size, partial(window.holding, work))
+        callback.relative_update(1)
 
     async def get(client: api.Client, pair: tuple[str, Any]) -> bool:
         name, path = pair
@@ -94,10 +121,24 @@ def get_together(
             info = await client.stat(name)
         except FileNotFound:
             return False
-        work = partial(download, client, name, path)
-        await budget.holding(info.size, info.chunk_size, partial(window.holding, work))
-        callback.relative_update(1)
+        if info.size <= MAX_SMALL and (tree := tree_of(name, os.path.abspath(path))):
+            small.setdefault(tree, []).append((info, path))
+        else:
+            await get_alone(client, (info, path))
         return True
 
+    async def get_tree(client: api.Client, tree: tuple[str, str]) -> None:
+        async def files() -> AsyncIterator[FileInfo]:
+            for info, _ in small[tree]:
+                yield info
+
+        def ended(end: Ended) -> None:
+            _report(callback, end, end.name, end.path)
+
+        await client.trees.download(*tree, ended, force=True, files=files(), real_path=str)  # fsspec follows links
+
     were_files = client.each(get, pairs, PARALLEL_FILES)
+    trees = {tree for tree, files in small.items() if len(files) > PARALLEL_FILES}
+    client.each(get_tree, sorted(trees), 1)
+    client.each(get_alone, [file for tree, files in small.items() if tree not in trees for file in files])
     return [pair for pair, was_file in zip(pairs, were_files, strict=True) if not was_file]

@@ -10,6 +10,7 @@ import fsspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.fsspec import DfsFileSystem
+from dfs.fsspec.many import tree_of
 from dfs.protocol.values import Properties
 
 
@@ -32,6 +33,14 @@ class PutTests(SynchronousTestCase):
         DfsFileSystem("here:1").put_file(path, "a")
         kept = Properties(modified_ns=1_580_702_706_123_456_789, mode=0o640)
         self.assertEqual((client.source, client.options["properties"]), (b"x", kept))
+
+
+class GetTests(SynchronousTestCase):
+    def test_tree_of(self) -> None:
+        """Files that keep their place below a folder belong to one tree, and a renamed one belongs to none."""
+        pairs = (("a/b/c", "/out/b/c"), ("a/d", "/out/d"), ("a/d", "/a/d"), ("a//d", "/d"), ("a/d", "/out/e"))
+        trees = [("a/", "/out"), ("a/", "/out"), ("", "/"), ("a//", "/"), None]
+        self.assertEqual([tree_of(*pair) for pair in pairs], trees)
 
 
 class UrlTests(SynchronousTestCase):
