@@ -200,6 +200,13 @@ class ISharedSync(Interface):
         """
 
 
+class IWriteBack(Interface):
+    """A disk that can write out many files in one sweep, so that their syncs find little to do."""
+
+    def write_back(folder: str) -> None:
+        """Write out the file system of a folder, if that is quick.  It promises nothing, and raises nothing."""
+
+
 class ISharedMemory(Interface):
     """Memory that other processes of the same user can read."""
 

@@ -57,6 +57,12 @@ def sync(descriptor: int) -> bool:
     raise OSError(number, os.strerror(number))
 
 
+def write_back(descriptor: int) -> None:
+    """Call syncfs on any file system, without trusting it.  Each file must still be synced, but that is then cheap."""
+    if hasattr(_libc, "syncfs") and is_quick():
+        _libc.syncfs(descriptor)
+
+
 def is_written(descriptor: int) -> bool:
     """Whether the kernel says that no write of this file has failed.  Raises OSError if one has, which no later
     fdatasync reports again."""

@@ -10,6 +10,7 @@ import posixpath
 import secrets
 import unicodedata
 from collections.abc import Iterable
+from itertools import permutations
 
 from dfs.client.download.download import partial_path, unwritable
 from dfs.client.errors import LocalFileError
@@ -32,8 +33,9 @@ def is_one_name(disk: IDisk, folder: str, name: str, other: str) -> bool:
     """
     path = posixpath.join(folder, name)
     try:
-        if disk.exists(path) != disk.exists(posixpath.join(folder, other)):
-            return False
+        for there, missing in permutations((path, posixpath.join(folder, other))):
+            if disk.exists(there) and not disk.exists(missing):  # in this order, because a download may end in between
+                return False
         while not disk.exists(folder):
             folder = posixpath.dirname(folder)
         trial = partial_path(posixpath.join(folder, "names"), secrets.randbits(64))

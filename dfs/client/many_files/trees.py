@@ -17,7 +17,7 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import UploadOptions, verify_finished
 from dfs.client.upload.sources import PathSource
-from dfs.disk.errors import DiskError
+from dfs.disk.errors import DiskError, ReadOnly
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import (
     BadRequest,
@@ -235,6 +235,14 @@ def relative_path(name: str, prefix: str) -> str:
     return relative
 
 
+def _create(disk: IDisk, folder: str, private: bool) -> None:
+    try:
+        disk.make_folders(folder, private=private)
+    except ReadOnly:
+        if not disk.exists(folder):  # else it was made in a drop box, which only its owner can sync
+            raise
+
+
 def make_folder(disk: IDisk, folder: str, mode: int) -> None:
     """Create a folder and its parents.  Blocks; raises DiskError.
 
@@ -242,10 +250,10 @@ def make_folder(disk: IDisk, folder: str, mode: int) -> None:
     """
     shared = mode & GROUP_AND_OTHER_BITS
     if not mode or shared in USUAL_FOLDER_MODES or disk.exists(folder):
-        disk.make_folders(folder, private=False)
+        _create(disk, folder, private=False)
         return
-    disk.make_folders(posixpath.dirname(folder), private=False)
-    disk.make_folders(folder, private=True)
+    _create(disk, posixpath.dirname(folder), private=False)
+    _create(disk, folder, private=True)
     if shared and (made := disk.stat(folder).mode):
         with suppress(OSError):  # FAT has no permissions
             os.chmod(folder, made | shared)  # IDisk.restore would drop an inherited setgid bit

@@ -25,13 +25,16 @@ from dfs.client.download.download import (
 )
 from dfs.client.errors import LocalFileError, OutputExists
 from dfs.codec.record import record
-from dfs.disk.errors import DiskError, Locked
-from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync
+from dfs.disk.errors import DiskError, Locked, ReadOnly
+from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync, IWriteBack
 from dfs.protocol.errors import DFSError
 from dfs.protocol.values import Properties
 
 MAX_GROUP = 128
 """Files that are synced together.  Each holds two descriptors until then."""
+
+MIN_SWEEP = 8
+"""Files for which it pays to write out the whole file system before each of them is synced."""
 
 
 @record
@@ -164,6 +167,8 @@ def _sync_bytes(disk: IDisk, steps: Sequence[_Step]) -> None:
     with _failing(*steps):
         if len(files) > 1 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_together(files):
             return
+        if len(files) >= MIN_SWEEP and IWriteBack.providedBy(disk):
+            IWriteBack(disk).write_back(steps[0].folder)
         for step, file in zip(steps, files, strict=True):  # so that the first sync commits the others too
             file.begin_writeback(len(step.write.content), 0)
         for step, file in zip(steps, files, strict=True):
@@ -183,8 +188,9 @@ def _give_name(disk: IDisk, step: _Step) -> None:
 def _sync_names(disk: IDisk, steps: Sequence[_Step]) -> None:
     folders = list(dict.fromkeys(step.folder for step in steps))
     with _failing(*steps):
-        if len(folders) > 2 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_folders_together(folders):
-            return
+        with suppress(ReadOnly):  # the first folder is a drop box
+            if len(folders) > 2 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_folders_together(folders):
+                return
         for folder in folders:
             with _failing(*(step for step in steps if step.folder == folder)):
                 sync_folder(disk, folder)

@@ -33,6 +33,20 @@ class FoldingDisk(SimulatedDisk):
         return super().exists(folder) and self.fold(name) in map(self.fold, self.list_folder(folder))
 
 
+class ArrivingDisk(FoldingDisk):
+    """Ignores case, and has ``/out/A`` after so many looks for it."""
+
+    def __init__(self, looks):
+        self.looks = looks
+        super().__init__(str.upper)
+
+    def exists(self, path):
+        if path.upper() != "/OUT/A":
+            return super().exists(path)
+        self.looks -= 1
+        return self.looks < 0
+
+
 class LocalNamesTests(SynchronousTestCase):
     def claim(self, disk, *paths):
         names = LocalNames(disk, InlineThreads(), "/out")
@@ -58,3 +72,9 @@ class LocalNamesTests(SynchronousTestCase):
     def test_other_folders(self):
         """Names in different folders never meet."""
         self.successResultOf(self.claim(FoldingDisk(str.upper), "A", "b/a", "c/A"))
+
+    def test_first_arrives_meanwhile(self):
+        """The second name is refused too if the download of the first ends between two looks at the disk."""
+        for first_look in range(1, 4):
+            disk = ArrivingDisk(first_look)
+            self.failureResultOf(self.claim(disk, "A", "a"), LocalFileError)

@@ -10,9 +10,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.chunkserver.test.fakes import InlineThreads
 from dfs.client.download.download import partial_path
 from dfs.client.errors import LocalFileError, OutputExists
+from dfs.client.many_files.trees import make_folder
 from dfs.client.small.write_files import Write, write_files
 from dfs.client.upload.sources import PathSource
-from dfs.disk.errors import SyncFailed
+from dfs.disk import syncfs
+from dfs.disk.errors import ReadOnly, SyncFailed
 from dfs.disk.real import RealDisk, RealFile
 from dfs.protocol.values import Properties
 from dfs.simulation.world.disk import SimulatedDisk
@@ -71,6 +73,27 @@ class RealFolderTests(SynchronousTestCase):
         write_files(self.disk, [stored, of(self.path("replaced"), force=True), of(self.path("new"))])
         modes = [os.stat(self.path(name)).st_mode & 0o777 for name in ("stored", "replaced", "new")]
         self.assertEqual((unfinished, modes), ([0o600, 0o600, 0o644], [0o604, 0o640, 0o644]))
+
+    def test_one_sweep(self) -> None:
+        """Where syncfs is not trusted, a group is written out at once, and then each file is synced."""
+        calls = []
+        self.patch(RealDisk, "sync_together", lambda *_: False)
+        self.patch(syncfs, "write_back", lambda _: calls.append("all"))
+        self.patch(RealFile, "sync", lambda _: calls.append("one"))
+        write_files(self.disk, [of(self.path(name)) for name in "abcdefgh"])
+        self.assertEqual(calls, ["all"] + ["one"] * 8)
+
+    def test_drop_box(self) -> None:
+        """A folder that may be written but not read takes new folders, and fails no file of its group."""
+
+        def refuse(disk: RealDisk, paths: list[str]) -> bool:
+            raise ReadOnly(paths[0], "Permission denied")
+
+        self.patch(RealDisk, "sync_folders_together", refuse)
+        self.patch(RealDisk, "sync_folder", lambda disk, path: refuse(disk, [path]))
+        for name in "abc":
+            make_folder(self.disk, self.path(name), 0)
+        self.assertEqual(write_files(self.disk, [of(self.path(f"{name}/x")) for name in "abc"]), [False] * 3)
 
     def test_a_folder_is_in_the_way(self) -> None:
         """A folder is never replaced by a file, and the sentence does not advise --force to whom has said it."""
