@@ -5,10 +5,11 @@ Each bucket has a time of its own (see ``Catalog.time_of``), and the time of a w
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 from dfs.client.backup.target.catalog import Catalog, title_of
 from dfs.client.backup.target.state import State
 from dfs.client.errors import DFSError
-from dfs.client.past.times import show_time
 from dfs.client.sync.observer import SyncObserver
 
 
@@ -49,5 +50,6 @@ class Dating:
 
     def name_lagging(self, observer: SyncObserver) -> None:
         for folder, time_ms in self.lagging.items():
-            missing = f"its changes after {show_time(time_ms)}" if time_ms else "any of its files"
+            time = datetime.fromtimestamp(time_ms // 1000, UTC)  # the zone in which the commands print the oldest
+            missing = f"its changes after {time:%Y-%m-%dT%H:%M:%SZ}" if time_ms else "any of its files"
             observer.warn(f"the copy of {title_of(folder)} lags: {missing} may be missing")

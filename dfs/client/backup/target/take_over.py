@@ -56,11 +56,15 @@ async def check_not_newer(client: BaseClient, cluster: str, mirror: Mirror, loca
         if state.cluster == cluster or state.is_promoted:  # no restore lies between the source and such a copy
             continue
         restored_ms = int(notes.get(_subject(state, folder), 0))
-        if _newest_ms(state) > restored_ms and await anext(stored_listing(client, folder), None):
+        if _newest_ms(state) > restored_ms and await _has_files(client, folder):
             ours = f"was restored as of {show_time(restored_ms)}" if restored_ms else "has no complete restore of it"
             theirs = f"{location.title} has {title_of(folder)} as of {show_time(_newest_ms(state))}"
             await client.mirrors.move(mirror, 0, MirrorStep.WAIT)
             raise CommandFailed(f"{theirs}, and this cluster {ours}, so the take-over waits", waiting(mirror.name).hint)
+
+
+async def _has_files(client: BaseClient, folder: str) -> bool:
+    return await anext(stored_listing(client, folder), None) is not None
 
 
 async def _copies(mirror: Mirror, location: Location) -> AsyncIterator[tuple[str, State]]:

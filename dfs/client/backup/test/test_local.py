@@ -12,6 +12,8 @@ from dfs.client.backup.target.state import StateDamaged, decode
 from dfs.client.backup.test.test_encrypted import EncryptedCase
 from dfs.client.backup.test.test_removable import UsbCase
 from dfs.client.backup.test.test_trial import without_cluster
+from dfs.client.errors import DFSError
+from dfs.client.sync.s3 import ToMirror
 from dfs.client.sync.test.test_services import TARGET
 from dfs.protocol.values import Properties
 from dfs.test.marks import slow
@@ -61,6 +63,27 @@ class DiskTests(UsbCase):
         self.assertEqual(files_in(self.folder), {"old": b"new"})
         self.restore("/old", f"--at {first} --force")
         self.assertEqual(files_in(self.folder), {"old": b"old"})
+
+    @slow
+    def test_unfinished_round(self):
+        """A copy that a round has begun to change fails the restore.  The last finished round can still be had."""
+        self.round()
+        self.world.run(5.0)
+        self.put("old", content=b"new")
+        copy = ToMirror._copy
+
+        async def copy_and_fail(*arguments):
+            await copy(*arguments)
+            raise DFSError("the round ends here")
+
+        self.patch(ToMirror, "_copy", copy_and_fail)
+        self.assertRaises(DFSError, self.round)
+        self.world.run(2.0)
+        self.restore(code=1)
+        self.assertIn("no single moment", self.errors.getvalue())
+        self.assertEqual(files_in(self.folder)["old"], b"new")
+        self.restore(more="--at now --force")
+        self.assertEqual(files_in(self.folder)["old"], b"old")
 
     def test_refused(self):
         """The backup itself gets no files, and a state that is too long is damaged."""

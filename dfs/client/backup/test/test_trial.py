@@ -65,6 +65,15 @@ class EncryptedTests(EncryptedCase):
         self.assertEqual(self.mirror(problem.advice[0].lines()[0].removeprefix("dfs mirror "))["repaired"], 2)
         self.assertEqual(self.status().test_problem, "")
 
+    @slow
+    def test_parts(self):
+        """The weekly test reads an encrypted file from any offset."""
+        self.patch(sample, "MAX_OF_FILE", 2)
+        shorten_the_week(self)
+        self.run_once()
+        test = self.do(self.fs.mirrors.find("m")).details.test
+        self.assertEqual((test.files, test.wrong), (3, 0))
+
 
 class PlainTests(ServiceCase):
     @slow

@@ -395,7 +395,7 @@ function mirrorLines(bucket, mirror) {
 function mirrorState({ target, state, problem, copied_up_to_ms, held_deletes }) {
   if (!target) return "Nothing is copied yet. Run this on a machine that reaches both sides, and keep it running:";
   if (state === "current") return problem ? "No change waits." : "The target has all changes.";
-  const has = copied_up_to_ms ? `The target has the bucket as it was on ${exactDate(copied_up_to_ms)}.`
+  const has = copied_up_to_ms ? `The target has every change made before ${exactDate(copied_up_to_ms)}.`
     : "The first copy is not complete yet.";
   return state === "behind" && !held_deletes ? `It is behind. ${has} Check that dfs mirror run is running.` : has;
 }

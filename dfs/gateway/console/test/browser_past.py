@@ -242,7 +242,7 @@ class MirrorTests(FamilyCase):
         self.visit("settings/family/")
         self.shows("The target has all changes.")
         self.dfs("rm", *FAMILY)
-        self.shows("It is behind. The target has the bucket as it was on")
+        self.shows("It is behind. The target has every change made before")
         self.dfs(*one_round, code=1)
         self.shows("holds back 5 deletes")
         self.look("mirror-held")
