@@ -66,6 +66,8 @@ PLUMBING = {
     "fs.mirrors.move",
     "fs.mirrors.note",
     "fs.mirrors.open_target",
+    "fs.mirrors.records",
+    "fs.mirrors.add_disk",
     "fs.mirrors.report_test",
     "fs.mirrors.restore_account",
     "fs.mirrors.restore_provider",

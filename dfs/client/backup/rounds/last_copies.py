@@ -33,7 +33,7 @@ class LastCopies:
     """Filters the changes of one round.
 
     :param source: shows the folder at the round's snapshot.
-    :param missed: the state of a target that has missed rounds, as when two disks take turns.  Otherwise None.
+    :param missed: the state of a target that has missed rounds, as when it was put back.  Otherwise None.
     :ivar awaited: the paths whose delete is held.  The round sets them before it copies.
     :ivar held: how many changes were held back.
     :ivar held_as_lost: how many of them are not among ``awaited``.

@@ -105,7 +105,7 @@ class Round:
         self.long_files = self._route.long_files
         self._sizes: dict[str, int] = {}  # of the files under way
         self._census = census.Census()
-        self._has_missed_rounds = 0 < state.position < mirror.position  # as when two disks take turns
+        self._has_missed_rounds = 0 < state.position < mirror.position  # as when the target was put back
         self._last_copies = LastCopies(setup, client, self._source, mirror, state if self._has_missed_rounds else None)
         self._marker: dict[str, Any] = {}
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
