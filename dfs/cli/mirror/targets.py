@@ -130,7 +130,7 @@ async def change(client: Client, options: argparse.Namespace) -> int:
     name = options.name
     await check_buckets(client, options.leave_out)
     before = (await client.mirrors.find(name)).details
-    lines = []
+    lines: list[str] = []
     if options.to or given_flags(options):
         lines += await _change_target(client, options)
         if (await client.mirrors.find(name)).details.edition != before.edition:  # else the disk is another mirror's
