@@ -17,7 +17,7 @@ TEXT = """\
 # To restore everything, start a new cluster with `dfs serve`, and type:
 #   {restore}
 # Without dfs, this opens one encrypted file:
-#   age --decrypt --identity {quoted} FILE
+#   age -d -i {quoted} FILE
 {key}
 """
 
