@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import hmac
 import re
+import shlex
 from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING
@@ -90,7 +91,8 @@ class DiskKeys:
                 content = file.pread(MAX_FILE + 1, 0)
         except NotFound:
             raise WrongKey(
-                f"the disk key file {path} is missing: put it back, or for new disks run `dfs disk-key create {path}`"
+                f"the disk key file {path} is missing: put it back, "
+                f"or for new disks run `dfs disk-key create {shlex.quote(path)}`"
             ) from None
         except DiskError as error:
             raise WrongKey(f"the disk key file {path} cannot be read: {error.reason}") from error

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import socket
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -365,7 +366,8 @@ class Machine:
             if share_a_disk(saved, path)
         ]
         notes += [
-            f"{seen.path} is not encrypted yet: run `dfs retire {seen.path}`, erase the disk, and mount it again"
+            f"{seen.path} is not encrypted yet: run `dfs retire {shlex.quote(seen.path)}`, erase the disk, "
+            "and mount it again"
             for seen in found
             if seen.is_plain
         ]

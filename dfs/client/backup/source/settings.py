@@ -13,6 +13,7 @@ from dfs.client.base import BaseClient
 from dfs.client.errors import FileExists, PreconditionFailed
 from dfs.client.sync.bucket_settings import LOCKING, SETTINGS, CannotSet, Fate, Stored
 from dfs.client.sync.exposure import Exposure
+from dfs.health.words import shell_word
 from dfs.protocol import messages as m
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.values import Properties
@@ -109,7 +110,9 @@ async def check_exposure(
     is_as_before = prefix == folder + base and not exposure.is_exceeded_by(public, folder)
     if not is_as_before and exposure.below(base + only).is_exceeded_by(public, prefix + only):
         message = f"{prefix} may be more public than the mirrored folder was, so nothing is restored into it"
-        raise FileExists(message, f"name another folder, or make it private with `dfs public {folder} --off`")
+        raise FileExists(
+            message, f"name another folder, or make it private with `dfs public {shell_word(folder)} --off`"
+        )
 
 
 def had_locks(saved: dict[str, Any]) -> bool:
@@ -123,7 +126,8 @@ async def check_default_lock(client: BaseClient, prefix: str) -> None:
     locking = (await client.folders.info(folder)).settings.locking
     if locking is None or not locking.mode:
         message = f"the mirrored folder had object lock, but in {prefix} any writer could erase the restored files"
-        commands = f"`dfs mkdir {folder}` and `dfs lock enable {folder} --mode governance --for AGE`"
+        word = shell_word(folder)
+        commands = f"`dfs mkdir {word}` and `dfs lock enable {word} --mode governance --for AGE`"
         raise PreconditionFailed(message, f"lock them as they arrive with {commands}, or add --without-locks")
 
 
