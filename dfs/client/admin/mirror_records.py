@@ -266,7 +266,7 @@ class MirrorRecords:
         await self._note(mirror, shares_disk=shares_disk)
 
     async def _note(
-        self, mirror: m.Mirror, disk: m.RemovableState | None = None, test: m.BackupTest | None = None, **more: bool
+        self, mirror: m.Mirror, disk: m.RemovableState | None = None, test: m.BackupTest | None = None, **more: Any
     ) -> None:
         fields = mirror.name, mirror.folder, disk, test
         await self._context.mutate(lambda operation: m.NoteMirror(operation, *fields, **more), m.Done)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from datetime import UTC, datetime
 
 from dfs.client.backup.stored_targets import Target
+from dfs.health.words import shell_word
 
 KEY_FILE = "backup.key"
 
@@ -31,8 +31,8 @@ def key_text(key: str, wall_time: float, target: Target | None, file_name: str =
     return TEXT.format(
         day=f"{datetime.fromtimestamp(wall_time, UTC):%Y-%m-%d}",
         purpose=_one_line(f" for the backup in {target.address}") if target else "",
-        restore=_one_line(shlex.join(words)),
-        quoted=_one_line(shlex.quote(file_name)),
+        restore=_one_line(" ".join(map(shell_word, words))),
+        quoted=_one_line(shell_word(file_name)),
         key=key,
     )
 
