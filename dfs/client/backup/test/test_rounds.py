@@ -621,6 +621,8 @@ class GuardTests(MirrorCase):
     def test_half_a_restore_after_confirmation(self):
         """That holds too for a mass delete that follows a confirmed one."""
         self.hold_junk()
+        self.put("stays")
+        self.renewed_round(1)
         self.mirror("confirm m")
         self.mistake()
         self.renewed_round(1)
