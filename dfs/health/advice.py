@@ -832,10 +832,9 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
 
 def _store_policy_again(bucket: str) -> Advice:
     named = shlex.quote(bucket)
-    fetch = f"aws s3api get-bucket-policy --bucket {named} --query Policy --output text > policy.json"
-    store = f"aws s3api put-bucket-policy --bucket {named} --policy file://policy.json"
     how = (
-        f"Fetch it with `{fetch}`, and store it with `{store}`. "
+        f"Fetch it with `aws s3api get-bucket-policy --bucket {named} --query Policy --output text > policy.json`, "
+        f"and store it with `aws s3api put-bucket-policy --bucket {named} --policy file://policy.json`. "
         "If the Deny is meant only for strangers, first replace it by a narrower Allow."
     )
     return Advice("Store the bucket's policy again. Its Deny then holds for every key.", how)
