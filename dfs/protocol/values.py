@@ -179,6 +179,7 @@ Spec = Annotated[FileSpec | None, Since(LEVEL_5)]
 # Own keys with a meaning.  They are stored among a file's properties, and are no fields.
 LINK = "dfs.link"  # the file is a symbolic link to this target
 SPECIAL = "dfs.special"  # "type:device" of a pipe, socket or device, the type as in st_mode
+XATTRS = "dfs.xattrs"  # the extended attributes, as dfs.mount.xattrs packs them
 ETAG = "dfs.etag"  # the MD5 in hex; of a multipart upload the MD5 of the parts' MD5s, "-" and their count
 CHECKSUM = "dfs.checksum"  # another checksum that the writer computed
 TAG = "dfs.s3.tag."  # the keys of S3 tags begin so
