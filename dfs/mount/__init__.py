@@ -6,6 +6,7 @@
 - :mod:`~dfs.mount.namespace`: names, folders and attributes; :mod:`~dfs.mount.listing`: an open folder;
 - :mod:`~dfs.mount.files`: open files, and when they are stored; :mod:`~dfs.mount.local_copy`: their bytes until then;
 - :mod:`~dfs.mount.xattrs`: extended attributes;
+- :mod:`~dfs.mount.snapshots`: the read-only folder ``.snapshot``;
 - :mod:`~dfs.mount.locks`: ``flock`` and ``fcntl`` locks;
 - :mod:`~dfs.mount.inodes`: the files and folders that the kernel knows.
 """

@@ -165,6 +165,8 @@ class Files:
         """
         reader = None
         writes = flags & os.O_ACCMODE != os.O_RDONLY
+        if writes or flags & os.O_TRUNC:
+            inode.check_changeable()
         if writes and inode.version:
             await self.check_writable(inode.name)
         if inode in self.opened and self.opened[inode].error:
@@ -197,7 +199,7 @@ class Files:
         asked_at = self._inodes.reactor.seconds()
         reader = None
         with suppress(FileNotFound):
-            reader = await self._client.open(inode.name)
+            reader = await (inode.view.client if inode.view else self._client).open(inode.name)
         if reader is not None and reader.info.file_id == inode.version:
             inode.info = reader.info
             return reader
@@ -230,6 +232,7 @@ class Files:
             return await handle.reader.read(length)
 
     async def _reader(self, client: Client, inode: Inode) -> RemoteFile:
+        client = inode.view.client if inode.view else client
         if inode.info is None or inode.info.file_id != inode.version:
             inode.info = await client.stat(file_id=inode.version)
         return await client.reopen((inode.info, DOWNLOAD_PARALLEL, None, 0))

@@ -23,9 +23,10 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from itertools import count
 from typing import Any
 
-from attrs import Factory, define, evolve
+from attrs import Factory, define, evolve, field, frozen
 from twisted.internet.defer import Deferred
 
+from dfs.client.api import Client
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, MAX_NAME, SPECIAL, Properties
 from dfs.runtime.concurrency import pause
@@ -102,6 +103,19 @@ class Holding:
         self.release()
 
 
+@frozen
+class View:
+    """A read-only tree of inodes that shows the cluster's ``folder`` once more: see :mod:`~dfs.mount.snapshots`.
+
+    :ivar client: reads it.
+    :ivar stamp: that of the snapshot; None for a folder that lists snapshots.
+    """
+
+    client: Client = field(eq=False)
+    folder: str
+    stamp: int | None
+
+
 @define(eq=False)
 class Dentry:
     """A name in a folder.  A rename or a delete on this mount changes it for all versions that are open.
@@ -137,6 +151,7 @@ class Inode:
     :ivar cached: the kernel has no pages of it from this offset on.
     :ivar is_dirty: it has changes that are not stored.
     :ivar is_outdated: its name leads to another version, or to nothing.
+    :ivar view: the snapshot that it is part of; None in the present.
     """
 
     number: int
@@ -158,6 +173,7 @@ class Inode:
     is_dirty: bool = False
     is_outdated: bool = False
     children: dict[str, Dentry] = Factory(dict)
+    view: View | None = None
 
     @property
     def is_removed(self) -> bool:
@@ -172,10 +188,10 @@ class Inode:
         """The inode's name in the cluster.  A folder's name ends in ``/``."""
         name = ""
         inode = self
-        while inode.dentry.parent is not None:
+        while inode.dentry.parent is not None and inode.dentry.parent.view is self.view:
             name = inode.dentry.part + "/" * inode.is_folder + name
             inode = inode.dentry.parent
-        return inode.dentry.part + name
+        return (self.view.folder if self.view else inode.dentry.part) + name
 
     @property
     def mode(self) -> int:
@@ -189,6 +205,19 @@ class Inode:
         if len(part.encode()) > MAX_PART_LENGTH or len(name.encode()) >= MAX_NAME:
             raise refusal(errno.ENAMETOOLONG)
         return name
+
+    def serial_for(self, part: str, version: int) -> int:
+        """The ``st_ino`` of a name in this folder.  A file has another one in each snapshot, or ``cp`` and Samba would
+        take the old file and the present one for the same.
+        """
+        if self.view is not None:
+            return serial_of(f"{self.serial}/{part}", 0)
+        return serial_of(self.name + part, version)
+
+    def check_changeable(self) -> None:
+        """Raises EROFS if this is part of a snapshot."""
+        if self.view is not None:
+            raise refusal(errno.EROFS)
 
     def child(self, part: str) -> Inode | None:
         """The inode to which a name in this folder leads, as far as this mount knows."""
@@ -236,6 +265,7 @@ class Inodes:
         number = next(self._numbers)
         serial = serial or next(self._spare_serials)
         inode = Inode(number, serial, kind, dentry, properties, properties.modified_ns or changed_ns, changed_ns)
+        inode.view = parent.view
         dentry.inodes.append(inode)
         self.known[number] = inode
         self._serials[serial] += 1
@@ -248,6 +278,8 @@ class Inodes:
         :param opening: the kernel repeats an ``open`` that found a newer version.
         """
         inode = parent.child(part)
+        if inode is not None and inode.view is not parent.view:  # a stored name takes the place of .snapshot
+            inode = None
         if inode is not None and self.is_ahead(inode, asked_at):
             return inode
 
@@ -256,7 +288,7 @@ class Inodes:
         if inode is None or inode.type != kind or (info and not inode.is_folder and inode.version != info.file_id):
             serial = self._inherit(parent, part, asked_at, opening) if kind == modes.S_IFREG else 0
             if not serial:
-                serial = serial_of(parent.name + part, info.file_id if info else 0)
+                serial = parent.serial_for(part, info.file_id if info else 0)
                 if serial in self._serials:  # a file that was renamed elsewhere has left it to its former name
                     serial = 0
 
