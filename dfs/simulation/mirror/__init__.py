@@ -13,6 +13,8 @@
     backup     destroys the source or puts it back, and checks what the target gives back
     buckets    a mirror of all buckets, which come and go, and its restore
     usb        a socket in which disks are plugged in and pulled
-    removable  a mirror to such a disk, and its restore
+    removable  a backup on two such disks, and what its owner does
+    timeline   every state that the files of that backup had, and the rules for a restore
+    restores   restores and tests that backup at any moment, and checks its promises
     hunt       draws the events of a seed
 """

@@ -23,7 +23,7 @@ MIRROR_TIMEOUT = 300.0
 LENGTHS = (0, 10, 10, 300, 300, 70_000)
 
 
-async def catch_up(sites: Sites, without_problem: bool = False) -> None:
+async def catch_up(sites: Sites, without_problem: bool = False, name: str = NAME) -> None:
     """Wait until a mirror of all buckets is current, and confirm whatever it holds back.
 
     :param without_problem: also wait until it reports no error.
@@ -31,10 +31,10 @@ async def catch_up(sites: Sites, without_problem: bool = False) -> None:
     mirrors = sites.files.mirrors
 
     async def is_current() -> bool:
-        found = await mirrors.find(NAME)
+        found = await mirrors.find(name)
         if found.mirror.report.held_deletes:
             with suppress(BadRequest):  # it holds none by now
-                await mirrors.confirm(NAME)
+                await mirrors.confirm(name)
         if without_problem and found.mirror.report.problem:
             return False
         return found.lag_ms is None and not found.mirror.round

@@ -130,7 +130,7 @@ def run_hunt(
     is_real: bool = False,
 ) -> Result:
     """Simulate a mirror with one seed, and return the result.  One seed in four has a mirror of all buckets, and one in
-    eight a mirror to a USB disk.  See World for ``write_trace``.
+    eight a backup on USB disks.  See World for ``write_trace``.
 
     :param is_real: the seed draws no small thresholds.
     """

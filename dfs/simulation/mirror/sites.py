@@ -32,6 +32,7 @@ FOLDER = "photos/"
 COPY = "copy/"
 DAY = 86_400.0
 PERIOD = 2.5 * POLL_INTERVAL  # of a mirror that keeps the default pace
+DISK_INTERVAL = 2.0  # between the rounds to a USB disk
 
 SETTINGS = ClusterSettings(
     chunk_servers=1, tick=0.4, heartbeat_interval=2.0, suspect_after=4.5, dead_after=9.0, probe_interval=30.0,
@@ -87,6 +88,7 @@ class MirrorProcess:
     :ivar alarm_after: what the mirror is to be added with.
     :ivar login: for the source.  It allows only to read and list.
     :ivar socket: if it is set, the disk in it has the stored target.
+    :ivar names: of the mirrors that it runs.  Each disk has one.
     :ivar ends: why it ended by itself, which it never should.
     """
 
@@ -99,6 +101,7 @@ class MirrorProcess:
         self.alarm_after = 2 * PERIOD if is_paced else ALARM_AFTER
         self.login: Login | None = None
         self.socket: UsbSocket | None = None
+        self.names = [NAME]
         self.ends: list[str] = []
         self._traps: list[tuple[int, Callable[[], object]]] = []
         self._requests = 0
@@ -113,9 +116,10 @@ class MirrorProcess:
             if self.socket is not None:
                 self.socket.end_process()
                 setup = evolve(setup, drives=self.socket)
-                options = evolve(options, target="", interval=POLL_INTERVAL)
-            run = Deferred.fromCoroutine(run_mirror(setup, options))
-            self._runs.append(run.addErrback(lambda failure: self.ends.append(f"the mirror ended: {failure}")))
+                options = evolve(options, target="", interval=DISK_INTERVAL)
+            for name in self.names:
+                run = Deferred.fromCoroutine(run_mirror(setup, evolve(options, name=name)))
+                self._runs.append(run.addErrback(lambda failure: self.ends.append(f"the mirror ended: {failure}")))
 
     def after_requests(self, count: int, delay: float, act: Callable[[], object]) -> None:
         """Call ``act`` when the mirror has sent so many further requests, and ``delay`` seconds have passed."""

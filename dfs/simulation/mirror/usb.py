@@ -36,6 +36,8 @@ class _Plugged:
             except SimulatedCrash:
                 self._socket.pull()
             else:
+                if name == "rename":
+                    self._socket.count_rename()
                 return _Plugged(self._socket, result) if name in ("open", "lock") else result
         if name not in ("close", "release"):
             raise DiskError(MOUNT_POINT, "Input/output error", errno.EIO)
@@ -48,6 +50,7 @@ class UsbSocket:
     :ivar disk: the one that is mounted, or None.
     :ivar pluggings: changes whenever a disk goes.
     :ivar holders: how many directories of the mounted disk are held.
+    :ivar renames: how many files were renamed on the disks.  Each file that a round writes is.
     """
 
     def __init__(self, random: Random, now: Callable[[], float]) -> None:
@@ -55,7 +58,8 @@ class UsbSocket:
         self._now = now
         self._system = self.new_disk()
         self.disk: SimulatedDisk | None = None
-        self.pluggings = self.holders = 0
+        self.pluggings = self.holders = self.renames = 0
+        self._traps: dict[int, Callable[[], object]] = {}
 
     def new_disk(self) -> SimulatedDisk:
         disk = SimulatedDisk(now=self._now)
@@ -82,6 +86,15 @@ class UsbSocket:
         """Pull the disk in the place of its ``count``-th operation from now."""
         if self.disk is not None:
             self.disk.crash_at(count)
+
+    def after_renames(self, count: int, act: Callable[[], object]) -> None:
+        """Call ``act`` when so many further files were renamed."""
+        self._traps[self.renames + count] = act
+
+    def count_rename(self) -> None:
+        self.renames += 1
+        if act := self._traps.pop(self.renames, None):
+            act()
 
     def end_process(self) -> None:
         """Close what a process that was killed has held."""

@@ -31,10 +31,10 @@ class HuntTests(SynchronousTestCase):
         self.assertLessEqual({"restore of all", "restore of a lost file", "bucket held"}, checked)
 
     def test_usb_disk(self):
-        """A disk that is pulled, unplugged, swapped and full gives back all files in the end."""
-        (result,) = Run(11, focus="mirror", is_real=True).results()
+        """A backup on USB disks keeps its promises, and each kind of check has had something to judge."""
+        (result,) = Run(1083, focus="mirror", is_real=True).results()
         self.assertEqual(result.violations, ())
-        self.assertIn("restore from a disk", result.operations)
+        self.assertLessEqual({"restore from a disk", "restore of the past", "held"}, set(result.operations))
 
     def test_damaged_copy(self):
         """In a seed with a short week, the test finds a damaged copy, and nothing else."""
