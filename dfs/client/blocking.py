@@ -16,6 +16,7 @@ and open files can be pickled: whoever gets them connects anew.  See :mod:`dfs.c
 from __future__ import annotations
 
 import io
+import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from functools import update_wrapper, wraps
 from operator import attrgetter
@@ -64,7 +65,9 @@ class _Raw(io.RawIOBase):
 
     def readinto(self, buffer: Any) -> int:
         view = memoryview(buffer).cast("B")
-        found = wait(self.file.begin(lambda file: file.read_some(len(view))))
+        size = len(view)
+        is_for_buffer = size <= PIECE  # the program may need less, so nothing is fetched only to fill it
+        found = wait(self.file.begin(lambda file: file.read_some(size) if is_for_buffer else file.read(size)))
         view[: len(found)] = found
         return len(found)
 
@@ -85,6 +88,7 @@ class BlockingFile(io.BufferedReader):
     def __init__(self, file: ThreadFile) -> None:
         super().__init__(_Raw(file), PIECE)
         self._file = file
+        self._long_lock = threading.Lock()  # threads that share the file each get bytes that belong together
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _at, (self._file, self.tell())
@@ -113,7 +117,18 @@ class BlockingFile(io.BufferedReader):
         give a range and leave the position alone.  See :meth:`dfs.client.remote_file.RemoteFile.read`."""
         if keywords or len(arguments) > 1:
             return wait(self._file.begin(lambda file: file.read_range(*arguments, **keywords)))
+        if arguments and arguments[0] is not None and arguments[0] > PIECE:
+            return self._read_long(arguments[0])
         return super().read(*arguments)
+
+    def _read_long(self, size: int) -> bytes:
+        """Take what the buffer holds, and the rest in one call.  BufferedReader would ask for the last piece apart."""
+        pieces = []
+        with self._long_lock:
+            while size and (piece := self.read1(size)):
+                pieces.append(piece)
+                size -= len(piece)
+        return b"".join(pieces)
 
 
 def _at(file: ThreadFile, position: int) -> BlockingFile:

@@ -152,6 +152,21 @@ class BlockingTests(Case):
         self.assertEqual(self.client.stat("thread"), ("dfs-reactor", os.getpid()))
         self.assertRaises(KeyError, self.client.stat, "bug")
 
+    def test_long_read(self) -> None:
+        """A read that is longer than the buffer is passed on whole, so that it can be one request."""
+        asked = []
+
+        async def read(file: FakeFile, size: int) -> bytes:
+            asked.append(size)
+            return bytes(size)
+
+        self.patch(FakeFile, "read", read)
+        with self.client.open("a") as file:
+            self.assertEqual(file.read(500_000), bytes(500_000))
+            self.assertEqual(file.read(1), TEXT[:1])
+            self.assertEqual(file.read(500_000), TEXT[1:5] + bytes(499_996))
+        self.assertEqual(asked, [500_000, 499_996])
+
     def test_each(self) -> None:
         """Something is done with many items, a bounded number at once; the results keep their order, and a failure is
         raised."""

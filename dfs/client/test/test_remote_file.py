@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from dfs.client import remote_file
+from dfs.client.context import Context
+from dfs.client.download.replicas import ChunkRange
 from dfs.client.download.test.test_download import DATA, DownloadCase, collect
 from dfs.client.errors import ChunkUnreadable
 from dfs.client.remote_file import LOCATION_TTL, MAX_WINDOW, RemoteFile
 from dfs.client.test.fakes import CHUNK, sample
 from dfs.protocol import messages as m
+from dfs.protocol.values import PIECE
 from dfs.runtime.concurrency import pause
 
+MIB = 1 << 20
 LARGE = sample(3 * MAX_WINDOW + 5)
 
 
@@ -182,6 +187,49 @@ class PieceTests(DownloadCase):
         self.assertRaises(ValueError, self.cluster.run, file.read(1))
         self.assertRaises(ValueError, self.cluster.run, file.read(0, 1))
         self.assertEqual(self.cluster.pool.out, [])
+
+
+class FetchTests(DownloadCase):
+    """Which bytes are fetched for those that are read."""
+
+    def fetches(self, reads: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Read these offsets and lengths of LARGE.  Returns the offset and the length of each request."""
+        self.cluster.store("large", LARGE, 16 << 20)
+        asked = []
+
+        async def read_chunk(context: Context, wanted: ChunkRange) -> bytearray:
+            asked.append((wanted.offset, wanted.length))
+            return bytearray(LARGE[wanted.offset : wanted.offset + wanted.length])
+
+        async def read() -> None:
+            async with await self.cluster.client.open("large") as file:
+                for offset, length in reads:
+                    file.seek(offset)
+                    self.assertEqual(await file.read(length), LARGE[offset : offset + length])
+
+        self.patch(remote_file, "read_chunk", read_chunk)
+        self.cluster.run(read())
+        return asked
+
+    def test_after_a_seek(self) -> None:
+        """A read after a seek is one request, for the whole pieces that hold its bytes."""
+        fetches = self.fetches([(8 * MIB + 5, MIB), (MIB, 2 * MIB), (7, 1)])
+        self.assertEqual(fetches, [(8 * MIB, MIB + PIECE), (MIB, 2 * MIB), (0, PIECE)])
+
+    def test_neighbours(self) -> None:
+        """Two columns that lie side by side are two requests, and nothing is fetched beyond them."""
+        reads = [(MIB, MAX_WINDOW), (MIB + MAX_WINDOW, MIB)]
+        self.assertEqual(self.fetches(reads), reads)
+
+    def test_long_range_in_small_reads(self) -> None:
+        """The mount reads a range in many calls.  A long one is read ahead, by an eighth at most."""
+        fetches = self.fetches((offset, 2 * PIECE) for offset in range(MIB, 9 * MIB, 2 * PIECE))
+        self.assertTrue(8 * MIB < sum(length for _, length in fetches) <= 9 * MIB)
+
+    def test_from_the_start(self) -> None:
+        """A file that is read from its start is read ahead at once, also behind a read that needs no window."""
+        fetches = self.fetches([(0, MAX_WINDOW), (MAX_WINDOW, 1)])
+        self.assertGreater(sum(length for _, length in fetches), MAX_WINDOW + 2 * PIECE)
 
 
 class RangeTests(DownloadCase):
