@@ -40,6 +40,7 @@ from dfs.client.upload.sources import properties_of
 from dfs.disk.real import RealDisk
 from dfs.fsspec.block_file import BlockFile
 from dfs.fsspec.many import get_together, goes_with_others, observer_of, put_together
+from dfs.protocol.errors import FolderNotEmpty
 from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.protocol.values import Properties
 
@@ -49,6 +50,8 @@ PARALLEL_FILES = 64
 """Names that are deleted, and files that are published, at once: as many as share a request."""
 
 PAGE_SIZE = 1000
+
+MOVE_ALONE = "this is a folder; move it alone, and pass recursive=True to merge it into another"
 
 _ADDRESSES = re.compile(r"[^/]*:\d+(,[^/]*:\d+)*")
 
@@ -90,6 +93,7 @@ def _entry(info: Any) -> dict[str, Any]:
         "size": info.size,
         "type": "file",
         "created": datetime.fromtimestamp(info.created_ms / 1000, UTC),
+        "mtime": info.created_ms / 1000,
         "file_id": info.file_id,
         "digest": f"dfs1:{info.digest.hex()}",
     }
@@ -568,20 +572,63 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 self._client.delete(under(source))
 
     def mv(self, path1: str, path2: str, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any) -> None:
-        """Rename files: each in one step, but those of a folder one after the other.
+        """Rename a file or a folder.  The cluster renames a folder by itself, 256 names in each step, and finishes that
+        even if this program ends.  A list, a pattern, and a folder that is merged into another go file by file.
 
-        :raises IsADirectoryError: a folder is named without ``recursive``, or in a list that has a list of new names.
+        :raises IsADirectoryError: a folder that must go file by file is named without ``recursive``, or in a list that
+            has a list of new names.
+        :raises OSError: some files of a folder could not be moved.
         """
+        is_single = not isinstance(path1, list) and not isinstance(path2, list)
+        if is_single and maxdepth is None and self._rename_folder(os.fspath(path1), os.fspath(path2), recursive):
+            return
+
         names = self._strip_protocol(path1 if isinstance(path1, list) else [path1])
         is_pairs = isinstance(path1, list) and isinstance(path2, list)  # fsspec does not look into their folders
         if is_pairs or not recursive:
             for name in filter(self.isdir, names):
-                raise IsADirectoryError(errno.EISDIR, "this is a folder; move it alone, with recursive=True", name)
+                raise IsADirectoryError(errno.EISDIR, MOVE_ALONE, name)
 
         self.copy(path1, path2, recursive=recursive, maxdepth=maxdepth, on_error="raise", move=True)
         for name in names:
             if recursive and "/" not in name and not is_pattern(name) and not self._client.folders.exists(name):
                 self._client.folders.remove_emptied(name)
+
+    def _rename_folder(self, path1: str, path2: str, recursive: bool) -> bool:
+        """Let the cluster rename a folder.  Returns False, with nothing changed, if the move must go file by file.
+
+        The new name is the one that fsspec's ``copy`` gives: inside ``path2`` if that is a folder, unless ``path1``
+        ends with a slash.
+        """
+        source = self._strip_protocol(path1)
+        target = self._strip_protocol(path2)
+        if not source or not self.isdir(source):
+            return False
+        if source == target:
+            return True
+
+        there = self._type(target)
+        if not path1.endswith("/") and (there == "directory" or path2.endswith("/")):
+            target = under(target) + source.rpartition("/")[2]
+            there = self._type(target)
+        if there == "file":
+            raise NotADirectoryError(errno.ENOTDIR, "a folder cannot replace this file", target)
+        if source == target:
+            return True
+        if under(source).startswith(under(target)) or under(target).startswith(under(source)):
+            return False  # one lies in the other
+
+        try:
+            result = self._client.folders.rename(source, target, exclusive=True)
+        except FolderNotEmpty:
+            return False
+        except PermissionDenied:
+            if not recursive:
+                raise
+            return False  # a user may have the rights on each file, and lack those on the whole folder
+        if result.left:
+            raise OSError(f"{result.left} files stay in {source!r}: a quota is full or their new names are too long")
+        return True
 
     def _delete(self, names: Iterable[str], missing_ok: bool = True) -> None:
         """Delete these names in parallel, so that they share requests."""

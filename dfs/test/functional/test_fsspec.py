@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[3]
 
 PROGRAM = """
 import filecmp, os, sys
-import duckdb, fsspec, pandas, pyarrow.dataset
+import duckdb, fsspec, pandas, pyarrow.dataset, pyarrow.fs
 from dfs.client import blocking
 
 fs = fsspec.filesystem("dfs")
@@ -82,7 +82,7 @@ with blocking.connect() as client:
     fs.mkdir("photos")
     fs.pipe("photos/a", b"a")
     for move in (
-        lambda: fs.mv("photos", "pictures"),
+        lambda: fs.mv(["photos"], "pictures"),
         lambda: fs.mv(["photos"], ["pictures"], recursive=True),
     ):
         try:
@@ -94,6 +94,37 @@ with blocking.connect() as client:
         client.rename(info.name, info.name.replace("pictures", "images"))
     assert [info.name for info in client.list("images/")] == ["images/", "images/a"]
     assert not fs.exists("photos") and not fs.exists("pictures")
+
+    fs.pipe({f"job/new/{name}": b"" for name in ("_SUCCESS", "part-0", "part-1")})
+    fs.cp_file = None  # which moves file by file
+    fs.rename("job/new", "job/done")
+    fs.mkdir("job/all")
+    fs.mv("job/done", "job/all", recursive=True)
+    fs.mkdir("job/empty")
+    fs.mv("job/all/", "job/empty")
+    del fs.cp_file
+    assert fs.find("job") == [f"job/empty/done/{name}" for name in ("_SUCCESS", "part-0", "part-1")]
+    assert fs.ls("job", detail=False) == ["job/empty"]
+
+    fs.pipe({"job/more/part-1": b"1", "job/file": b""})
+    client.folders.make("full")
+    client.folders.set_quota("full", 1)
+    fs.pipe("job/large/a", b"too much")
+    for source, target, words in (
+        ("job/more/", "job/empty/done", "recursive=True"),
+        ("job/more", "job/file", "cannot replace"),
+        ("job/large", "full/large", "quota"),
+    ):
+        try:
+            sys.exit(f"{source} was moved: {fs.mv(source, target)}")
+        except OSError as error:
+            assert words in str(error) and fs.find(source), error
+    fs.mv("job/more/", "job/empty/done", recursive=True)
+    assert fs.cat("job/empty/done/part-1") == b"1" and len(fs.find("job/empty")) == 3
+
+when = fs.modified("log").timestamp()
+assert fs.info("log")["mtime"] == when
+assert abs(pyarrow.fs.PyFileSystem(pyarrow.fs.FSSpecHandler(fs)).get_file_info("log").mtime.timestamp() - when) < 0.01
 
 reader = fsspec.filesystem("dfs", login=sys.argv[1])
 assert reader.size("t/a.parquet") == fs.size("t/a.parquet") and not reader.exists("t/none")
