@@ -81,6 +81,7 @@ PLUMBING = {
     "fs.monitor.record_space",
     "fs.monitor.report",
     "fs.monitor.report_disks",
+    "fs.monitor.report_kept_copies",
     "fs.monitor.report_witness",
     "fs.monitor.used_space",
     "fs.notify.backlog",

@@ -120,6 +120,11 @@ CURES = {
         "Otherwise raise DFS_GATEWAY_MEMORY in its environment, and restart it. "
         "This problem is shown for a minute after the last long wait.",
     ),
+    ProblemKind.NOT_STORED: Advice(
+        "On that machine, compare each file in that folder with the one in the cluster. "
+        "Copy what you need to the mount, then remove the file from that folder.",
+        "The file mount.log beside the folder says why each was not stored, and whether it has only the changed bytes.",
+    ),
     ProblemKind.CLOCK: Advice(
         "Set the clock of that machine.", "If the clock is already right, this problem ends within a day."
     ),

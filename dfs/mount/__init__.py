@@ -5,8 +5,9 @@
 - :mod:`~dfs.mount.callers`: the process behind a request, and its signals;
 - :mod:`~dfs.mount.namespace`: names, folders and attributes; :mod:`~dfs.mount.listing`: an open folder;
 - :mod:`~dfs.mount.files`: open files, and when they are stored; :mod:`~dfs.mount.local_copy`: their bytes until then;
-- :mod:`~dfs.mount.xattrs`: extended attributes;
 - :mod:`~dfs.mount.snapshots`: the read-only folder ``.snapshot``;
+- :mod:`~dfs.mount.kept_copies`: reports the local copies that were not stored;
+- :mod:`~dfs.mount.xattrs`: extended attributes; :mod:`~dfs.mount.quotas`: refuses writes that would not fit;
 - :mod:`~dfs.mount.locks`: ``flock`` and ``fcntl`` locks;
 - :mod:`~dfs.mount.inodes`: the files and folders that the kernel knows.
 """

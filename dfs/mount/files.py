@@ -37,6 +37,7 @@ from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
 from dfs.mount.inodes import CACHE_SECONDS, Holding, Inode, Inodes, refusal, type_of
 from dfs.mount.local_copy import TAIL_BYTES, CopyFolder, CopySource, LocalCopy
+from dfs.mount.quotas import Quotas
 from dfs.protocol.messages import ADMIN, Right, Source
 from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.rights.evaluation import Principal
@@ -145,6 +146,7 @@ class Files:
         self._copies = CopyFolder(threads, options.folder)
         self.options = options
         self.opened: dict[Inode, OpenFile] = {}
+        self.quotas = Quotas(client, inodes, self.opened)
         self._user: Principal | None = None
 
     async def check_writable(self, name: str) -> None:
@@ -274,6 +276,7 @@ class Files:
     async def truncate(self, file: OpenFile, size: int, thread: int) -> None:
         if size > MAX_FILE_SIZE:
             raise refusal(errno.EFBIG)
+        await self.quotas.admit(file.inode, size)
         async with self._changing(file):
             file.is_appended = False
             if size:
@@ -313,6 +316,8 @@ class Files:
         copy.missing = 0
 
     def _modified(self, file: OpenFile, thread: int) -> None:
+        if not file.inode.is_dirty:
+            file.inode.replaced_size = file.inode.size
         file.inode.size = self._copy(file).size
         file.inode.is_dirty = True
         file.is_emptied = False

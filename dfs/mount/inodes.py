@@ -143,6 +143,7 @@ class Inode:
 
     :ivar number: the kernel's name for it.
     :ivar serial: its ``st_ino``.
+    :ivar replaced_size: while it is dirty, the size of the version that is stored.
     :ivar version: the file id, that of its marker for a folder; 0 while nothing is stored.
     :ivar info: the version as the cluster last told it; this mount may have stored another since.
     :ivar edited_at: when this mount last changed it, by the reactor's clock.  Older answers of the cluster are void.
@@ -163,6 +164,7 @@ class Inode:
     changed_ns: int
     accessed_ns: int | None = None
     size: int = 0
+    replaced_size: int = 0
     version: int = 0
     info: FileInfo | None = None
     lookups: int = 0

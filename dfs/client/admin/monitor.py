@@ -61,6 +61,7 @@ from dfs.protocol.messages import (
     Redundancy,
     ReportDisks,
     ReportGateway,
+    ReportKeptCopies,
     ReportWitness,
     Safety,
     SpaceSample,
@@ -239,6 +240,10 @@ class Monitor:
     async def report_witness(self, witness: Fork) -> None:
         """For `dfs serve`: report fork evidence to the leader: a state that may have changes which the leader lacks."""
         await self._context.ask(ReportWitness(witness), Done)
+
+    async def report_kept_copies(self, report: ReportKeptCopies) -> None:
+        """For a mount: report the files that it could not store."""
+        await self._context.ask(report, Done)
 
     async def report(self, report: ReportGateway) -> None:
         """For gateways: send their counters to the leader."""

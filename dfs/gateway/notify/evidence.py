@@ -61,7 +61,7 @@ class Evidence:
                 return True
             case ProblemKind.EVENTS_LATE | ProblemKind.EVENTS_LOST:
                 return True
-            case ProblemKind.UNKNOWN_PROXY | ProblemKind.UPLOADS_WAIT:
+            case ProblemKind.UNKNOWN_PROXY | ProblemKind.UPLOADS_WAIT | ProblemKind.NOT_STORED:
                 return True
             case ProblemKind.WIDE_RULE | ProblemKind.WEAK_DENY:
                 return True

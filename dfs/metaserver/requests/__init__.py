@@ -29,6 +29,7 @@ The features that are built on it::
     policies.py         the redundancy of folders
     multipart.py        multipart uploads; recipes of composed files
     safety.py           what the files survive; the labels of disks
+    mounts.py           monitoring: the files that mounts could not store
     metrics.py          monitoring: counters, gateways, the overview of the console
     notify.py           targets of notifications, and the gateway that sends them
     metadata_backups.py  operators: backups of the metadata

@@ -86,6 +86,7 @@ class StatusRequests:
 
     :param raft: Raft's own view, from memory.
     :param leader: the present leadership of this server, or None.
+    :param review_mounts: brings the alarms of mounts up to date.
     :ivar on_tick: called after each review of the roster, about once a second.
     """
 
@@ -95,7 +96,9 @@ class StatusRequests:
         raft: Callable[[], RaftStatus],
         leader: Callable[[], Leader | None],
         gateways: Callable[[], tuple[GatewayInfo, ...]],
+        review_mounts: Callable[[], None],
     ) -> None:
+        self._review_mounts = review_mounts
         self._gateways = gateways
         self._services = services
         self._raft = raft
@@ -138,6 +141,7 @@ class StatusRequests:
         self._update_stopped_alarms(raft)
         self._expire_outages(raft)
         self._gateways()
+        self._review_mounts()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
         services = self._services
         review_disks(

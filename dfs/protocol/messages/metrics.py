@@ -9,7 +9,7 @@ from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
 from dfs.protocol.messages.sign_on import MAX_PROVIDERS, Outage
 from dfs.protocol.messages.space import TrashState
-from dfs.protocol.values import NodeName
+from dfs.protocol.values import Name, NodeName
 
 BOUNDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0, 60.0)
 """The upper ends of a histogram's buckets, in seconds.  They are part of the protocol."""
@@ -24,6 +24,8 @@ REPORT_INTERVAL = 1.0
 """Seconds between the reports of a gateway whose figures change."""
 IDLE_REPORT_INTERVAL = 6.0
 """The same while they do not."""
+KEPT_REPORT_INTERVAL = 3.0
+"""Seconds between the reports of a mount that keeps files which it could not store."""
 
 Word = Annotated[str, Text(64)]
 
@@ -98,6 +100,17 @@ class ReportGateway:
     platform: Annotated[str, Text(16), Since(LEVEL_7)] = ""
     unknown_proxies: Annotated[tuple[Word, ...], AtMost(MAX_PROXIES), Since(LEVEL_8)] = ()
     uploads: Annotated[UploadLoad | None, Since(LEVEL_8)] = None
+
+
+@record
+class ReportKeptCopies:
+    """A mount tells the leader how many files that it could not store lie in the folder ``path`` of its ``machine``.
+    The leader keeps that in memory.
+    """
+
+    machine: NodeName
+    path: Name
+    count: U32
 
 
 @record

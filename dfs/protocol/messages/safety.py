@@ -79,6 +79,7 @@ class ProblemKind(enum.StrEnum):
     GATEWAY = "gateway"  # its name
     UNKNOWN_PROXY = "unknown-proxy"  # none
     UPLOADS_WAIT = "uploads-wait"  # the gateway
+    NOT_STORED = "not-stored"  # MACHINE:PATH of the local copies of a mount
     MIRROR = "mirror"  # its name
     EVENTS_LATE = "events-late"  # the name of the target
     EVENTS_LOST = "events-lost"  # the top folder

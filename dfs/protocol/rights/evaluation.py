@@ -297,6 +297,10 @@ class Principal:
         actions = int(rights) & Right.ALL.value | (MANAGING if int(rights) & Right.MANAGE.value else 0)
         return self.allows(actions, Throughout(name) if name[-1:] in ("", "/") else name)
 
+    def is_granted(self, actions: int) -> bool:
+        """Whether any statement allows one of these actions, on whatever name."""
+        return self.admin or any(not rule.denies for rule in self._rules(actions))
+
     def denies(self, actions: int, name: str, values: Values = _NO_TAGS) -> bool:
         """Whether a statement denies one of these actions on a name."""
         return any(layer.evaluate(name, _Scope.ITSELF, values)[1] & actions for layer in self.layers)

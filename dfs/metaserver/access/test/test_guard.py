@@ -174,6 +174,7 @@ class GuardTests(SynchronousTestCase):
         self.assertEqual(self.read(self.admin, "drop/parts"), LARGE)
         self.denied(ann.chunks(self.do(ann.stat("drop/large"))))
         self.denied(ann.list("drop/"))
+        self.do(ann.monitor.report_kept_copies(m.ReportKeptCopies("desk", "/state/mount", 1)))
 
     def test_no_way_round_read(self):
         """What one may not read cannot be copied, moved or restored to where one may."""

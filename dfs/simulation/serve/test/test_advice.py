@@ -546,6 +546,21 @@ class MachineTests(AdviceCase):
         self.ask(lambda client: client.monitor.report(report))
         self.assert_ends()
 
+    @ends(Kind.NOT_STORED)
+    def test_mount(self):
+        """The files are removed, or the mount ends.  The simulator has no mount, so the test sends its reports."""
+        self.machine(1)
+        report = m.ReportKeptCopies("desk\x1b", "/state/mount", 2)
+        self.ask(lambda client: client.monitor.report_kept_copies(report))
+        self.shown(Kind.NOT_STORED, "on desk? could not store 2 files, and keeps the bytes in /state/mount")
+        self.ask(lambda client: client.monitor.report_kept_copies(evolve(report, count=0)))
+        self.assert_ends()
+
+        self.ask(lambda client: client.monitor.report_kept_copies(report))
+        self.shown(Kind.NOT_STORED)
+        self.wait(60.0)
+        self.assert_ends()
+
 
 _SERVE = "dfs.simulation.serve.test"
 _LIFE = "dfs.metaserver.test.test_server.LifeTests"
