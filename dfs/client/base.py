@@ -41,6 +41,7 @@ from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder, Folders, has_contents, is_marker, matching, one_level
 from dfs.client.many_files.trees import Trees
 from dfs.client.names import check_name, check_parallel
+from dfs.client.parts.merges import Merges
 from dfs.client.parts.multipart import Multipart, condition
 from dfs.client.parts.recipes import RecipeQueue
 from dfs.client.past.history import History, view_of
@@ -49,7 +50,7 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.transfer import open_small
+from dfs.client.small.transfer import get_small, open_small
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
 from dfs.client.upload.upload import show_digest
 from dfs.client.upload_route import Uploadable, check_source, upload_any
@@ -150,6 +151,7 @@ class BaseClient:
         self._acting_briefly = lru_cache(MAX_TEMPORARY)(self._acting_as.__wrapped__)
         self._requests = SharedRequests(context)
         self._recipes = RecipeQueue(self._requests)
+        self._merges = Merges(self._requests, self._recipes)
         self._seconds = context.runtime.reactor.seconds
 
     async def __aenter__(self) -> Self:
@@ -307,7 +309,12 @@ class BaseClient:
             options = evolve(options, spec=evolve(spec or FileSpec(), lock=lock, provenance=provenance), resume=False)
         if not append:
             return await upload_any(self._requests, source, options, progress)
-        result = await upload_any(self._requests, source, evolve(options, unshare=self.multipart.unshare), progress)
+
+        options = evolve(options, unshare=self.multipart.unshare)
+        async with self._merges.for_append(name) as merge:
+            if merge is not None:
+                options = evolve(options, spec=evolve(options.spec or FileSpec(), merge=merge))
+            result = await upload_any(self._requests, source, options, progress)
         await self._recipes.add(name)
         return result
 
@@ -495,6 +502,7 @@ class BaseClient:
         check_parallel(parallel)
         began = self._seconds()
         path = os.path.abspath(os.fspath(out)) if isinstance(out, str | os.PathLike) else "-"
+        read_small = partial(get_small, self._requests)
         written = 0
 
         async def write(data: bytearray) -> None:
@@ -507,9 +515,9 @@ class BaseClient:
             meter = Meter(self._seconds, info.size, progress)
             only = opened.chunk if info.file_id == first.file_id else None
             if callable(out):
-                await download_to_stream(self._context, info, write, parallel, meter, only)
+                await download_to_stream(self._context, info, write, parallel, meter, only, read_small)
             else:
-                await FileDownload(self._context, info, path, force, sync, meter, only).run(parallel)
+                await FileDownload(self._context, info, path, force, sync, meter, only, read_small).run(parallel)
             seconds = self._seconds() - began
             digest = show_digest(info.digest, is_composed(info))
             return DownloadResult(info.name, info.size, digest, seconds, path, meter.short_circuit)

@@ -14,7 +14,7 @@ from attrs import evolve, frozen
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.levels import FAST_HASH_LEVEL, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6
+from dfs.protocol.levels import FAST_HASH_LEVEL, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_10
 
 FileId = NewType("FileId", U64)  # from a replicated counter, never reused
 NodeNumber = NewType("NodeNumber", U32)  # given at first registration of an incarnation; 0 is none
@@ -154,19 +154,31 @@ FromElsewhere = Annotated[Provenance | None, Since(LEVEL_6)]
 
 
 @record
+class Merge:
+    """Asks an append to merge pieces of its file: the only part of the multipart upload ``upload_id`` has the bytes of
+    the list ``extents`` from ``start`` on (dfs.protocol.messages.merges).
+    """
+
+    upload_id: U64
+    extents: U64
+    start: U64
+
+
+@record
 class FileSpec:
     """The guarantees that a writer asks for a new file, such as a lock.  It travels whole from the request to the
     record.
 
     Unlike Properties, SetProperties cannot replace it.
 
-    ``fence`` is as in Operation, for small files, which get their names without one.  It is not stored.
+    ``fence`` is as in Operation, for small files, which get their names without one.  No file keeps it, or ``merge``.
     """
 
     lock: Lock | None = None
     copies: CopiesChosenBy = CopiesChosenBy.UNKNOWN
     fence: U64 | None = None
     provenance: FromElsewhere = None
+    merge: Annotated[Merge | None, Since(LEVEL_10)] = None
 
     @property
     def is_imported(self) -> bool:

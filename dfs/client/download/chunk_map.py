@@ -1,7 +1,8 @@
 """Maps the bytes of a committed file to chunks.  Every reader uses it: downloads, open files and comparisons.
 
 A plain file has chunks of its own.  A composed file has extents, each of which shows a range of some plain content.
-Extents and chunks are fetched from metadata by pages, when they are needed.
+Extents and chunks are fetched from metadata by pages, when they are needed.  Small pieces come located in their page,
+and a walk fetches them in batches, so that each costs no request of its own.
 """
 
 from __future__ import annotations
@@ -9,14 +10,18 @@ from __future__ import annotations
 import hashlib
 import math
 from bisect import bisect_right
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import TypeVar
+from typing import Any, TypeVar
+
+from twisted.internet.defer import Deferred
 
 from dfs.client.context import Context
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.errors import ChunkUnreadable, FileGone
+from dfs.codec.record import evolve
 from dfs.protocol.errors import FileNotFound
+from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_TOGETHER
 from dfs.protocol.messages import (
     ChunkInfo,
     ChunkPage,
@@ -30,6 +35,7 @@ from dfs.protocol.messages import (
     ShownBy,
 )
 from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
+from dfs.runtime.concurrency import gather
 from dfs.runtime.locks import Lock, locked
 
 CHUNKS_PER_PAGE = 64  # chunks that are listed at once; as many such pages are kept
@@ -37,6 +43,8 @@ EXTENTS_PER_PAGE = 256  # extents that are listed at once
 MAX_REPLACEMENTS = 10  # how often a file may be replaced while it is read
 
 T = TypeVar("T")
+ReadSmall = Callable[[FileInfo, ChunkInfo], Coroutine[Deferred[Any], Any, bytes | None]]
+"""Reads the only chunk of some content in a batch with others.  It gives None if that needs a read of its own."""
 
 
 def is_composed(info: FileInfo) -> bool:
@@ -84,15 +92,23 @@ class ChunkMap:
 
     :param only: the file's chunk, if it has just one and that is known.
     :param fresh: seconds after which the locations of a chunk are looked up again.
+    :param read_small: with it, walks fetch the small pieces of a composed file in batches.
     """
 
     def __init__(
-        self, context: Context, info: FileInfo, only: ChunkInfo | None = None, fresh: float = math.inf
+        self,
+        context: Context,
+        info: FileInfo,
+        only: ChunkInfo | None = None,
+        fresh: float = math.inf,
+        read_small: ReadSmall | None = None,
     ) -> None:
         self.info = info
         self.lock = Lock()  # held during a lookup, so that readers share its answer
         self._context = context
         self._fresh = fresh
+        self._read_small = None if context.is_proof else read_small  # a batch may be served from a cache
+        self._extents_listed_at = context.runtime.reactor.seconds()
         self._extents: Sequence[Extent] = () if is_composed(info) else (Extent(0, info.size, 0, info),)
         self._pages: dict[FileId, tuple[float, dict[int, ChunkInfo]]] = {}  # by content: when listed, and what
         if only is not None:
@@ -101,7 +117,7 @@ class ChunkMap:
     def learn(self, located: Sequence[LocatedExtent]) -> None:
         """Keep the extents and chunks that came with the answer to OpenRange."""
         if is_composed(self.info):
-            self._extents = [each.extent for each in located]
+            self._extents = [_with_small_chunk(each) for each in located]
         for each in located:
             known = self._pages.get(each.extent.content.file_id, (0.0, {}))[1]
             self._keep(each.extent.content.file_id, (*known.values(), *each.chunks))
@@ -118,6 +134,10 @@ class ChunkMap:
         content = extent.content
         shown_by = ShownBy(self.info.file_id, extent.start) if is_composed(self.info) else None
         index, within = divmod(extent.offset + offset - extent.start, content.chunk_size)
+        if extent.chunk is not None:
+            length = min(end, extent.start + extent.length) - offset
+            return extent, ChunkRange(self.info.name, content.file_id, extent.chunk, within, length, shown_by)
+
         listed_at, chunks = self._pages.get(content.file_id, (0.0, {}))
         if index not in chunks or self._context.runtime.reactor.seconds() - listed_at > self._fresh:
             chunks = await self._list_chunks(content.file_id, index - index % CHUNKS_PER_PAGE, shown_by)
@@ -125,6 +145,24 @@ class ChunkMap:
                 chunks = await self._list_chunks(content.file_id, index, shown_by)
         length = min(min(end, extent.start + extent.length) - offset, chunks[index].length - within)
         return extent, ChunkRange(self.info.name, content.file_id, chunks[index], within, length, shown_by)
+
+    async def fetch_small(self, offset: int, end: int) -> dict[FileId, bytes | None]:
+        """Fetch one batch: the small pieces among the listed extents of a range.  Returns each content's bytes, or None
+        where it needs a read of its own.
+        """
+        if self._read_small is None:
+            return {}
+        batch: dict[FileId, tuple[FileInfo, ChunkInfo]] = {}
+        room = MAX_BATCH
+        for extent in self._extents[self._place_of(offset) :]:
+            if extent.start >= end or len(batch) == MAX_TOGETHER:
+                break
+            if extent.chunk is not None and _is_batched(extent, offset, end):
+                if (room := room - extent.chunk.length) < 0:
+                    break
+                batch[extent.content.file_id] = extent.content, extent.chunk
+        readings = [self._read_small(*each) for each in batch.values()]
+        return dict(zip(batch, await gather(self._context.runtime.reactor, readings), strict=True))
 
     async def cuts_content(self, offset: int, end: int) -> bool:
         """Whether a range of the file includes some bytes of a content, but not all."""
@@ -137,9 +175,17 @@ class ChunkMap:
         return False
 
     async def _extent_at(self, offset: int) -> Extent:
-        if not _covers(self._extents, offset):
-            self._extents = await self._list_extents(offset)
-        return self._extents[bisect_right(self._extents, offset, key=lambda each: each.start) - 1]
+        now = self._context.runtime.reactor.seconds()
+        if _covers(self._extents, offset):
+            extent = self._extents[self._place_of(offset)]
+            if extent.chunk is None or now - self._extents_listed_at <= self._fresh:
+                return extent
+        self._extents = await self._list_extents(offset)
+        self._extents_listed_at = now
+        return self._extents[self._place_of(offset)]
+
+    def _place_of(self, offset: int) -> int:
+        return bisect_right(self._extents, offset, key=lambda each: each.start) - 1
 
     async def _list_extents(self, offset: int) -> Sequence[Extent]:
         with suppress(FileNotFound):
@@ -162,6 +208,21 @@ class ChunkMap:
         return self._pages[content][1]
 
 
+def _with_small_chunk(located: LocatedExtent) -> Extent:
+    """The extent as a page of extents has it."""
+    content = located.extent.content
+    is_small = content.count == len(located.chunks) == 1 and content.size <= MAX_BATCH
+    return evolve(located.extent, chunk=located.chunks[0]) if is_small else located.extent
+
+
+def _is_batched(extent: Extent, offset: int, end: int) -> bool:
+    """Whether a read of this range fetches the extent in a batch.  That brings its whole chunk, which must not be much
+    more than is wanted.
+    """
+    wanted = min(end, extent.start + extent.length) - max(offset, extent.start)
+    return extent.chunk is not None and extent.chunk.length - wanted < MAX_SMALL
+
+
 def _covers(extents: Sequence[Extent], offset: int) -> bool:
     return bool(extents) and extents[0].start <= offset < extents[-1].start + extents[-1].length
 
@@ -176,6 +237,7 @@ class ChunkWalk:
         self._end = end
         self._hashes = hashlib.sha256()  # the digest of a plain file
         self._digest = NO_DIGEST  # the digest of a composed file
+        self._batch: dict[FileId, bytes | None] = {}  # the latest batch of small pieces
 
     async def take(self) -> tuple[int, ChunkRange] | None:
         """The next chunk's range that lies within the walk, with its offset in the file.  None at the end."""
@@ -186,6 +248,11 @@ class ChunkWalk:
         if start >= self._end:
             return None
         extent, part = await self._chunks.locate(start, self._end)
+        if _is_batched(extent, start, self._end):
+            if part.file_id not in self._batch:
+                self._batch = await self._chunks.fetch_small(start, self._end)
+            part = evolve(part, fetched=self._batch.get(part.file_id))
+
         self._offset += part.length
         if part.shown_by is None:
             self._hashes.update(part.chunk.sha256)

@@ -26,7 +26,7 @@ from zope.interface import implementer
 
 from dfs.client.context import Context
 from dfs.client.destination import FileDestination, MemoryDestination
-from dfs.client.download.chunk_map import ChunkMap, ChunkWalk
+from dfs.client.download.chunk_map import ChunkMap, ChunkWalk, ReadSmall
 from dfs.client.download.prefetch import STALL_TIMEOUT, Borrow, InMemory, Prefetch
 from dfs.client.download.read import read_into
 from dfs.client.errors import ChunkUnreadable, FileGone, LocalFileError, OutputExists
@@ -154,12 +154,13 @@ class FileDownload:
         sync: bool,
         meter: Meter,
         only: ChunkInfo | None = None,
+        read_small: ReadSmall | None = None,
     ) -> None:
         self._context = context
         self._disk: IDisk = context.disk
         self._threads: IThreads = context.runtime.threads
         self._info = info
-        self._only = only
+        self._chunks = ChunkMap(context, info, only, read_small=read_small)
         self._path = path
         self._force = force
         self._sync = sync
@@ -195,7 +196,7 @@ class FileDownload:
         file = await self._threads.run(self._disk.open, self._partial, True)
         try:
             await self._threads.run(file.truncate, self._info.size)
-            chunks = ChunkMap(self._context, self._info, self._only).walk()
+            chunks = self._chunks.walk()
             await gather(self._context.runtime.reactor, (self._work(file, chunks, known) for _ in range(parallel)))
             chunks.check()
             if self._sync:
@@ -247,9 +248,10 @@ async def download_to_stream(
     parallel: int,
     meter: Meter,
     only: ChunkInfo | None = None,
+    read_small: ReadSmall | None = None,
 ) -> None:
     """Stream a whole file to ``write``, and check its digest at the end."""
-    chunks = ChunkMap(context, info, only).walk()
+    chunks = ChunkMap(context, info, only, read_small=read_small).walk()
     await stream_chunks(context, chunks, MemoryDestination, lambda got: write(got.data), parallel, meter)
     chunks.check()
 

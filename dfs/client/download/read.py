@@ -12,7 +12,7 @@ from attrs import evolve
 
 from dfs.client.context import Context
 from dfs.client.context.retry_budget import RetryBudget
-from dfs.client.destination import Destination, MemoryDestination
+from dfs.client.destination import Destination, MemoryDestination, write_to
 from dfs.client.download.chunk_map import file_gone
 from dfs.client.download.fetch import Fetch, Tries
 from dfs.client.download.replicas import ChunkRange
@@ -35,6 +35,15 @@ NONE_IS_SOUND = "no chunk server is known to have a sound replica"  # none is re
 
 async def read_into(context: Context, wanted: ChunkRange, destination: Destination, meter: Meter | None = None) -> None:
     """Write a verified range of a chunk to its destination.  Raises ChunkUnreadable, LocalFileError."""
+    if wanted.fetched is not None:
+        if isinstance(destination, MemoryDestination):  # too few bytes to pay for a thread
+            destination.write(0, [memoryview(wanted.fetched)])
+        else:
+            await write_to(context.runtime.threads, destination, 0, [memoryview(wanted.fetched)])
+        if meter is not None:
+            meter.advance(wanted.length)
+        return
+
     listed = wanted.chunk.grant
     renewed = context.renewed.get(wanted.file_id)
     if listed and renewed and renewed.expires_ms >= listed.expires_ms:

@@ -60,6 +60,7 @@ class ChunkRange:
     offset: int
     length: int
     shown_by: ShownBy | None = None  # where the chunk is content of a composed file
+    fetched: bytes | None = None  # the whole chunk, verified, if it came in a batch already
 
     @property
     def whole(self) -> bool:

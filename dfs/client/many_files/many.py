@@ -419,7 +419,8 @@ class DownloadMany:
                 await self._context.runtime.threads.run(sync_file, self._context.disk, path)
             self._meter.skip(info.size)
             return True
-        download = FileDownload(self._context, info, path, self._force, self._sync, self._meter, only)
+        read_small = partial(get_small, self._requests)
+        download = FileDownload(self._context, info, path, self._force, self._sync, self._meter, only, read_small)
         if info.size <= MAX_SMALL:
             await download.run(1)
         elif self._is_beside:

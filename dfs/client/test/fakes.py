@@ -285,6 +285,9 @@ class FakeMetadata:
             raise FileNotFound("there is no such file")
         return found
 
+    def _PlanMerge(self, request: m.PlanMerge) -> m.Done:
+        return m.Done()
+
     def _GetRecipe(self, request: m.GetRecipe) -> m.Done:
         return m.Done()
 

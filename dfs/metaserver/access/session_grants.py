@@ -70,7 +70,14 @@ class SessionGrants:
                 return file
             return m.OpenedFile(file.info, *granted((file.chunk,), file.info.file_id))
 
+        def located_extent(extent: m.Extent) -> m.Extent:
+            if extent.chunk is None:
+                return extent
+            return evolve(extent, chunk=granted((extent.chunk,), extent.content.file_id)[0])
+
         match answer:
+            case m.ExtentPage():
+                return m.ExtentPage(tuple(map(located_extent, answer.extents)))
             case m.ChunkPage():
                 return evolve(answer, chunks=granted(answer.chunks, request.file_id))
             case m.FilesOpened():

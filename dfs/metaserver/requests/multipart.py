@@ -14,10 +14,12 @@ from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests import full_disks, lost_chunks
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import multipart, schema
+from dfs.metaserver.tables import merges, multipart, schema
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
+from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.messages.recipes import RECIPE_ROWS
+from dfs.protocol.messages.rights import GET
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import FileId
 
@@ -65,6 +67,12 @@ class MultipartRequests:
     async def get_recipe(self, request: m.GetRecipe) -> m.Recipe | m.Done:
         self._leading()
         return await self._database.read(multipart.next_recipe, request.name)
+
+    async def plan_merge(self, request: m.PlanMerge, user: Principal) -> m.MergePlan | m.Done:
+        """Plan a merge, if all members can apply one, and the writer may read the file."""
+        if not self._leading().feature_level.has(LEVEL_10) or not user.allows(GET, request.name):
+            return m.Done()
+        return await self._database.read(merges.plan, request.name)
 
     async def list_recipes(self, request: m.ListRecipes) -> m.RecipePage:
         self._leading()

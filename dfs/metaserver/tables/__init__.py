@@ -11,6 +11,7 @@
     folders       reading settings, usage and renames
     expiry        reading rules of expiry; which files are too old
     multipart     reading multipart uploads, parts and recipes
+    merges        which pieces of a file its next append merges
     audit         reading the audit log of changes
     accounts      users and their keys in memory
     bucket_denials  the Deny statements of bucket policies in memory

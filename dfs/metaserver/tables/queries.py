@@ -379,7 +379,7 @@ def list_chunks(
         if record.committed:
             info = _chunk_info(store, cluster_id, file_id, schema.place_of(key)[1], record, states, known)
             chunks.append(info)
-            size += ROW_BYTES + sum(map(_size, info.holders)) + (56 * len(info.stripe.shards) if info.stripe else 0)
+            size += chunk_bytes(info)
     return ChunkPage(tuple(chunks), schema.place_of(pairs[taken][0])[1] if len(pairs) > taken else None)
 
 
@@ -413,6 +413,11 @@ def _chunk_info(
         stripe = Stripe(record.scheme, tuple(held))
     generation = Generation(record.generation)
     return ChunkInfo(index, identity, generation, record.length, record.sha256, replicas, None, stripe, fast)
+
+
+def chunk_bytes(info: ChunkInfo) -> int:
+    """About how much of a page a chunk takes."""
+    return ROW_BYTES + sum(map(_size, info.holders)) + (56 * len(info.stripe.shards) if info.stripe else 0)
 
 
 def _size(replica: Replica) -> int:

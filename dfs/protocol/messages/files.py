@@ -468,12 +468,14 @@ class ListExtents:
 @record
 class Extent:
     """A piece of a composed file: its ``length`` bytes from ``start`` on are those of ``content`` from ``offset``
-    on."""
+    on.  Content of one small chunk comes with that ``chunk``, so that many such pieces need no lookups of their own.
+    """
 
     start: U64
     length: U64
     offset: U64
     content: FileInfo
+    chunk: Annotated[ChunkInfo | None, Since(LEVEL_10)] = None
 
 
 @record

@@ -23,6 +23,7 @@
     restoring.py       the metadata is backed up, lost, and restored (S16, S28)
     forks.py           the metadata is rolled back, and nothing that the lost branch needs is erased (S85)
     small_files.py     small files under reserved ids (S15, S16, S26)
+    merges.py          appends merge the small pieces of their file (S59)
     history.py         undo, snapshots, versions and locks (S52 to S55)
     mirrors.py         the snapshots, lag and alarms of a mirror (S56)
     claims.py          Health's claims of fault tolerance are true (S57)
@@ -60,6 +61,7 @@ from dfs.simulation.scenarios import (
     last_disk,
     machines,
     membership,
+    merges,
     metadata,
     mirrors,
     moves,
@@ -98,6 +100,7 @@ ALL: tuple[Scenario, ...] = (
     *clients.SCENARIOS,
     *keys.SCENARIOS,
     *small_files.SCENARIOS,
+    *merges.SCENARIOS,
     *history.SCENARIOS,
     *mirrors.SCENARIOS,
     *claims.SCENARIOS,

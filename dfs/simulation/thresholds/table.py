@@ -199,6 +199,9 @@ GROUPS = (
         },
         chance=0.5,
     ),
+    Group(
+        "appends that merge", {"metaserver.tables.merges.MIN_PIECES": (1, 2), "metaserver.tables.merges.GROWTH": (1,)}
+    ),
     # Connections
     Group("connections that change their key", {"protocol.security.noise.REKEY_AFTER": (4, 32)}),
 )

@@ -9,6 +9,7 @@ The file system::
 The features that are built on it::
 
     multipart                         files that are uploaded in parts
+    merges                            an append replaces small pieces by one
     expiry due                        files and versions are deleted by age; when each name is due
     snapshots versions locks feed     the past of a folder
     provenance                        the time and the age that a version had at another service

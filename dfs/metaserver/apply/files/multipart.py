@@ -123,11 +123,12 @@ def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembl
 
 def abort(state: Transaction, command: AbortMultipart) -> Done:
     """Abort a multipart upload.  Its parts are removed later, in bounded log entries."""
-    _close(state, command.upload_id, open_multipart(state, command.name, command.upload_id))
+    close(state, command.upload_id, open_multipart(state, command.name, command.upload_id))
     return Done()
 
 
-def _close(state: Transaction, upload_id: int, record: MultipartRecord) -> None:
+def close(state: Transaction, upload_id: int, record: MultipartRecord) -> None:
+    """End a multipart upload that has made no file."""
     if record.assembly is not None:
         extents.hold(state, record.assembly.extents, -1)
     state.put_multipart(upload_id, evolve(record, is_open=False, active_ms=0, assembly=None))
@@ -141,7 +142,7 @@ def end(state: Transaction, command: EndMultipart) -> Changed:
     record = state.get(schema.MULTIPARTS, command.upload_id)
     if record is None or record.active_ms > command.idle_since_ms:
         return Changed(0)
-    _close(state, upload_id, record)
+    close(state, upload_id, record)
     numbers = [number for _, number in state.keys(schema.PARTS, extents.MAX_ROWS, upload_id)]
     is_unfinished = record.file is None and state.has_level(ERASING_LEVEL)
     for number in numbers:

@@ -1,0 +1,1 @@
+"""test: see the docstrings of the modules."""
