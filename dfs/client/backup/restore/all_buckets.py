@@ -422,7 +422,7 @@ class _Restore:
         self._versioned += saved.settings.versioning is not m.Versioning.OFF
         self._name_gaps(folder, state, fetched.missing)
         if fetched.is_torn:
-            self._fail(title_of(folder), unfinished_round())
+            self._fail(title_of(folder), unfinished_round(location))
         if not fetched.failures:
             await note_restored(client, folder, state, self._dating.time_of(folder))
 

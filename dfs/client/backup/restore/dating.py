@@ -8,14 +8,17 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from dfs.client.backup.target.catalog import Catalog, title_of
+from dfs.client.backup.target.locations import Location
 from dfs.client.backup.target.state import State
 from dfs.client.errors import DFSError
 from dfs.client.sync.observer import SyncObserver
 
 
-def unfinished_round() -> DFSError:
+def unfinished_round(copy: Location) -> DFSError:
     """The error for the copy of a bucket that is of no single moment."""
     message = "a round has begun and not finished, so its copy is of no single moment"
+    if copy.is_past:
+        return DFSError(message, "let the mirror finish and restore again, or choose another time for --at")
     return DFSError(message, "let the mirror finish, or restore the last finished round with `--at now`")
 
 

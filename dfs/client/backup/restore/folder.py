@@ -17,7 +17,7 @@ from dfs.client.backup.restore.lost_files import Repair
 from dfs.client.backup.rounds.run import WATCH_INTERVAL
 from dfs.client.backup.source.settings import apply_settings, check_default_lock, check_exposure, had_locks
 from dfs.client.backup.target import census, past
-from dfs.client.backup.target.locations import BucketLocation, FolderLocation, Location, comparison
+from dfs.client.backup.target.locations import FolderLocation, Location, comparison
 from dfs.client.backup.target.marker import restore_marker
 from dfs.client.backup.target.state import FENCE, OWN_FILES, State
 from dfs.client.backup.target.take_over import note_restored
@@ -297,7 +297,7 @@ def outcome(found: Copy, state: State, fetched: Fetched) -> Recovered:
     is_one_file = bool(found.path) and not found.path.endswith("/")
     is_torn = fetched.is_torn and not is_one_file
     if is_torn:
-        error = unfinished_round()
+        error = unfinished_round(found.location)
         found.location.setup.observer.warn(f"{name}: {error.message}", error.hint)
     return evolve(_recovered(found.location, state, fetched.missing), folder=name, is_torn=is_torn)
 
@@ -367,8 +367,7 @@ async def is_torn(copy: Location, state: State, newest_ms: int) -> bool:
     """
     if state.is_torn:
         return True
-    is_of_the_past = isinstance(copy, BucketLocation) and copy.bucket.until_ms is not None
-    if is_of_the_past or newest_ms < state.saved_ms - 999:  # a bucket's times have whole seconds
+    if copy.is_past or newest_ms < state.saved_ms - 999:  # a bucket's times have whole seconds
         return False
     present = await past.of_a_round(copy.load())
     return present is not None and present.saved_ms != state.saved_ms and not present.is_promoted

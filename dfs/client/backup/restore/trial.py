@@ -124,7 +124,7 @@ class _Trial:
         if not state.position:
             self._fail(title, DFSError(NO_ROUND, "try again when `dfs mirror list` says that it is current"))
         elif state.is_torn:
-            self._fail(title, unfinished_round())
+            self._fail(title, unfinished_round(location))
         if missing := inventory.missing():
             self._counts["missing"] += missing
             hint = "unless a round is deleting files just now, `dfs mirror check NAME --repair` copies them again"

@@ -86,6 +86,11 @@ class FolderLocation:
     prefix: str
     title: str
 
+    @property
+    def is_past(self) -> bool:
+        """Whether this shows the copy as it was at a moment, which no round can change."""
+        return self.client._context.when is not None
+
     def below(self, path: str) -> FolderLocation:
         """The location of a copy that begins in a folder of this one."""
         return evolve(self, prefix=self.prefix + path, title=self.title + path)
@@ -200,6 +205,10 @@ class BucketLocation:
     inside: str = ""
     known: Known | None = field(default=None, eq=False)
     encryption: Encryption | None = None
+
+    @property
+    def is_past(self) -> bool:
+        return self.bucket.until_ms is not None
 
     def encrypted(self, key: MirrorKey, is_top: bool = True) -> BucketLocation:
         """The same location as the top of an encrypted copy, or else as the folder of one bucket in it."""

@@ -131,21 +131,33 @@ async def _bucket_as_of(location: BucketLocation, when: str) -> tuple[Location, 
 
 
 async def _folder_as_of(location: FolderLocation, when: str) -> tuple[Location, State]:
+    """Find the newest copy that a folder had by a time.  A snapshot from within a round is taken only if ``when`` is
+    its label, or if the history has no finished round.
+    """
     folder = top_folder(location.prefix)
     history = location.client.history
     wanted = await history.moment(folder, when, partial=True)
     snapshots = [each for each in reversed(await history.snapshots(folder)) if each.stamp <= wanted.stamp]
     earlier = [Moment(folder, each.stamp, each.wall_ms, True, 0) for each in snapshots]
+    is_label = any(each.label == when for each in snapshots)
+    mixed: tuple[FolderLocation, State, int] | None = None  # a copy with files that are newer than its last round
     for moment in [wanted] * wanted.is_exact + earlier:
         then = evolve(location, client=location.client.at(moment))
         if (state := await of_a_round(then.load())) is None:
             continue
         if ended := await _end_of_round(location, state, moment):
             return evolve(location, client=location.client.at(ended)), evolve(state, ended_ms=0)
-        newer = await count_newer(then, state.round_end_ms)
-        if not (newer and earlier and moment.stamp > earlier[0].stamp):  # else the last snapshot is the better copy
-            warn_of_newer(location, newer, "the history is too short")
-            return then, state if newer else evolve(state, ended_ms=0)
+        if not (newer := await count_newer(then, state.round_end_ms)):
+            return then, evolve(state, ended_ms=0)
+        is_snapshot = bool(earlier) and moment.stamp <= earlier[0].stamp
+        if is_label or (is_snapshot and not state.is_torn):
+            mixed = then, state, newer
+            break
+        mixed = mixed or (then, state, newer)
+    if mixed:
+        then, state, newer = mixed
+        warn_of_newer(location, newer, "the history is too short")
+        return then, state
     message = f"{location.title} keeps no copy from {show_time(wanted.wall_ms)} or before"
     raise HistoryGone(message, TIMES)
 

@@ -900,8 +900,11 @@ class PastTests(MirrorCase):
         self.assertEqual(self.restored(self.now()), good)
         self.assertNotIn("did not finish", self.errors.getvalue())
         self.do(self.fs.history.create_snapshot("b", "torn"))
-        self.assertEqual(self.restored("torn", "d/")["old"], b"encrypted")
+        self.assertEqual(self.restored("now", "e/"), good)
+        self.assertFalse(self.mirror("restore dfs:b dfs:d --at torn", 1)["complete"])
+        self.assertEqual(self.tree("d/")["old"], b"encrypted")
         self.assertIn("keeps 2 files of a round that did not finish", self.errors.getvalue())
+        self.assertIn("choose another time for --at", self.errors.getvalue())
 
     def test_present_without_window(self):
         """A finished round that no snapshot has yet is still the newest copy."""
