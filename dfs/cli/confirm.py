@@ -22,7 +22,12 @@ async def confirm(options: argparse.Namespace, runtime: Runtime, consequence: st
         return
     if options.json or not sys.stdin.isatty():
         raise UsageError(f"{consequence}; nothing was changed", "add --yes to go ahead")
-    sys.stdout.flush()
-    print(f"dfs: {consequence}. Go ahead? [y/N] ", end="", file=sys.stderr, flush=True)
-    if (await runtime.threads.run(sys.stdin.readline)).strip().lower() not in ("y", "yes"):
+    if not await says_yes(f"dfs: {consequence}. Go ahead?", runtime):
         raise CommandFailed("nothing was changed")
+
+
+async def says_yes(question: str, runtime: Runtime) -> bool:
+    """Ask the user at the terminal.  Every answer but a yes is a no."""
+    sys.stdout.flush()
+    print(f"{question} [y/N] ", end="", file=sys.stderr, flush=True)
+    return (await runtime.threads.run(sys.stdin.readline)).strip().lower() in ("y", "yes")

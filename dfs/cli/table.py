@@ -113,9 +113,9 @@ ROWS = tuple(row for group in GROUPS.values() for row in group)
 
 EVERYDAY = {
     "start and grow": "serve status console login import invite disk retire notify",
-    "store and fetch files": "put get ls cat cp mv rm sync mount",
+    "store and fetch files": "put get ls cp mv rm sync mount",
     "undo and back up": "undo trash history snapshot mirror",
-    "manage": "user du redundancy fsck",
+    "manage": "user du redundancy",
 }
 """The commands of `dfs --help`, which fits one screen."""
 

@@ -7,6 +7,7 @@ import os
 import sys
 from functools import partial
 
+from dfs.cli.confirm import says_yes
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import printable
 from dfs.client.backup.key_text import key_text
@@ -22,7 +23,7 @@ SHOWN = """This is your backup key. It is also in {path}.
     {key}
 
 If this machine is lost, you need the key to restore. Put it into a password manager, or write it down.
-Have you saved it in another place? [y/N] """
+Have you saved it in another place?"""
 
 
 def read_key(path: str) -> BackupKey:
@@ -56,6 +57,5 @@ def can_ask(options: argparse.Namespace) -> bool:
 
 async def ask_to_keep(key: str, path: str, runtime: Runtime) -> None:
     """Show a new key, and return once the owner has saved it elsewhere.  Raises CommandFailed for a no."""
-    print(SHOWN.format(key=key, path=printable(os.path.abspath(path))), end="", file=sys.stderr, flush=True)
-    if (await runtime.threads.run(sys.stdin.readline)).strip().lower() not in ("y", "yes"):
+    if not await says_yes(SHOWN.format(key=key, path=printable(os.path.abspath(path))), runtime):
         raise CommandFailed("no backup was added", "type the command again when you can save its key")
