@@ -192,11 +192,6 @@ class BaseClient:
         """The login that was given or found, or None for a guest."""
         return self._context.search.login
 
-    @property
-    def state_folder(self) -> str:
-        """The folder of this machine in which interrupted uploads and finished syncs are remembered."""
-        return self._context.state_folder
-
     def change_login(self, login: Login) -> None:
         """Switch to another login, so that a long-running program can outlive its first key."""
         context = self._context

@@ -137,7 +137,7 @@ class _Sides:
         route = (ToDisk if fetches else FromDisk)(self.client, transfer, self.runtime, options.prefix, folder, below)
         source, target = (route.stored, route.local) if fetches else (route.local, route.stored)
         sync = repr((cluster_id, options.prefix, options.exclude))
-        last_run = LastRun(self.client.state_folder, folder, sync, fetches, self.runtime.wall_time)
+        last_run = LastRun(self.client._context.state_folder, folder, sync, fetches, self.runtime.wall_time)
         began_ns = last_run.now_ns()
         comparison = TreeComparison(
             source,
