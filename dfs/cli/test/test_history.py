@@ -101,8 +101,8 @@ class UndoTests(HistoryCase):
         self.assertEqual(self.contents(), {"q/d": b"d"})
 
     def test_printed_line_on_full_disks(self):
-        """The line comes with a warning once too few disks have room for a new file, because the trash then ends.  A
-        much larger disk with room keeps the trash.
+        """The line comes with a warning once too few disks have room for a new file, because the trash then ends.  One
+        disk with room is too few for two copies, however large it is.
         """
         self.cluster.run(self.fs.folders.set_redundancy("", "2"))
         *disks, second, last = (node.host.disk for node in self.cluster.chunks.values())
@@ -114,7 +114,7 @@ class UndoTests(HistoryCase):
         second.fill(WATERMARKS.trash)
         self.wait(3)
         self.assertIn("to undo this", self.dfs("rm -r p/sub"))
-        self.assertEqual(self.err, "")
+        self.assertIn("the trash may erase the former files within seconds", self.err)
         last.fill(2 * WATERMARKS.trash)
         self.wait(3)
         undo = self.dfs("rm -r p").partition("to undo this: dfs ")[2]

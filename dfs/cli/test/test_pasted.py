@@ -28,7 +28,8 @@ class PastedTests(SynchronousTestCase):
         service = BotoService(None, None, "http://127.0.0.1:1", None, 1.0, 1)
         signing = service.client._get_credentials()
         self.assertEqual((signing.access_key, signing.secret_key), ("root", "a secret "))
-        answer = {"Error": {"Code": "SignatureDoesNotMatch"}, "ResponseMetadata": {"HTTPStatusCode": 403}}
+        metadata = {"HTTPStatusCode": 403, "HTTPHeaders": {}}
+        answer = {"Error": {"Code": "SignatureDoesNotMatch"}, "ResponseMetadata": metadata}
 
         def refuse():
             with service._translated():

@@ -103,6 +103,7 @@ class CallerTests(SynchronousTestCase):
         callers = {str(path) for path in paths if "test" not in path.parts}
         self.assertEqual(callers, {"erasing/unlink.py", "disk/encrypted.py"})
 
+    @slow
     def test_permits(self) -> None:
         """S85: only the gate makes a permit."""
         for name, nodes in self.sources.items():

@@ -98,6 +98,7 @@ class ParserTests(SynchronousTestCase):
         link = fuzz.link_of(request.url.removeprefix("http://127.0.0.1:1"))
         self.assertEqual(b64encode(hmac.digest(b"secret", link.texts[0], sha1)).decode(), link.signature)
 
+    @slow
     @seeded
     @given(st.lists(st.builds(Rule, TEXTS.map("box/".__add__), st.integers(1, 15)), max_size=5))
     def test_policy(self, rules):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
@@ -16,7 +14,6 @@ from dfs.metaserver.requests.metadata_backups import BackupRequests
 from dfs.metaserver.tables import metadata_backups, queries
 from dfs.metaserver.test.test_walks import WalkCase
 from dfs.protocol import messages as m
-from dfs.protocol.levels import LEVEL
 from dfs.runtime import rest
 from dfs.runtime.rest import MAX_CREDIT, Rest
 from dfs.test.marks import slow
@@ -86,7 +83,7 @@ class LeaderTests(WalkCase):
 
         due_seconds()
         self.run_for(1.0)
-        do(requests.open(SimpleNamespace(level=LEVEL), m.OpenTables(bytes(16))))
+        do(requests.open(m.OpenTables(bytes(16))))
         offset = 0
         for _ in range(3):
             self.run_for(2.0)

@@ -106,8 +106,10 @@ class SecretsTests(ConsoleCase):
         self.assertIn(b'dfs_problem{kind="mirror",subject="hidden-mirror"} 1', scraped.content)
         login = run(self.fs.users.add("anna", [Rule("box/", Right.ALL | Right.MANAGE)]))
         anna = self.console((login.access_key_id, login.secret_access_key))
-        for route in ("GET health", "GET notifications", "GET access", "GET public"):
+        for route in ("GET health", "GET access", "GET public"):
             self.assertIn(b"hidden", self.admin(route).content)
+        hook_host = HOOK.removesuffix("hidden-hook").encode()  # not even an admin is shown the path
+        self.assertIn(hook_host, self.admin("GET notifications").content)
 
         common = {"search": "", "deep": "1", "after": "", "when": "now", "moment": self.moment(), "prefix": ""}
         answers = {"metrics": self.ask("GET", "/metrics", headers={"Authorization": f"Bearer {login.line()}"})}
@@ -119,7 +121,8 @@ class SecretsTests(ConsoleCase):
                 query = urlencode(given | {"names": '[""]', "moment": ""})
                 asked = (f"{route}?{query}",) if "GET" in route else (route, given | {"names": [""]})
                 answers[f"{route} {folder}"] = anna(*asked)
-        self.assertEqual([route for route, answer in answers.items() if b"hidden" in answer.content], [])
+        for secret in (b"hidden", hook_host):
+            self.assertEqual([route for route, answer in answers.items() if secret in answer.content], [])
         for route in ("GET notifications", "POST test-notifications", "GET access"):
             self.call(route, 403, anna, name="")
 

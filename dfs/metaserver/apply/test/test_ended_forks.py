@@ -8,6 +8,7 @@ from dfs.metaserver.apply.test.test_past import PastCase
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import UNENDING_MS, LineageRecord
 from dfs.protocol import messages as m
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.values import NOTHING
 
@@ -105,7 +106,7 @@ class EndedForkTests(PastCase):
 
     def test_beside_the_previous_release(self):
         """The tables are those that 0.6.0 makes of the same entries (S39)."""
-        self.patch(lineage, "SPARING_LEVEL", lineage.SPARING_LEVEL + 1)
+        self.patch(lineage, "SPARING_LEVEL", LEVEL + 1)
         self.deleted("a/1")
         self.choose(self.part())
         self.assertEqual((self.spared(), self.bench.machine.lineage_record.spared_until), ([], 0))

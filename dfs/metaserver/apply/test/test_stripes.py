@@ -9,6 +9,7 @@ from dfs.metaserver.apply.table import level_needed
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.test.bench import Bench, NodeStates, sha
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import (
     AbortUpload,
     AddReplicas,
@@ -93,7 +94,7 @@ class StripeTests(StripeCase):
     def test_machines(self):
         """The leader may allocate more shards to a machine than the policy says, but not below its level (S68)."""
         self.assertEqual(self.commit(self.written((1, 2, 3, 5))), CommitOutcome.COMMITTED)
-        self.patch(stripes, "CROWDING_LEVEL", stripes.CROWDING_LEVEL + 1)
+        self.patch(stripes, "CROWDING_LEVEL", LEVEL + 1)
         self.assert_refused(self.written((1, 2, 3, 5)))
 
     def test_node_leaves(self):
