@@ -5,6 +5,7 @@ import os
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.client.s3_formats.s3_metadata import META, ReservedKey, from_headers
 from dfs.mount.xattrs import MAX_BYTES, attributes_of, value_of, with_attribute, without_attribute
 from dfs.protocol.values import XATTRS, Properties, for_other_bytes
 
@@ -29,6 +30,9 @@ class AttributeTests(SynchronousTestCase):
     def test_poses_as_no_property(self):
         properties = with_attribute(Properties(), b"user.dfs.link", b"/etc/passwd")
         self.assertEqual([each.key for each in properties.own], [XATTRS])
+
+    def test_not_by_s3(self):
+        self.assertRaises(ReservedKey, from_headers, {META + XATTRS: TAGGED.get(XATTRS)})
 
     def test_refusals(self):
         largest = bytes(MAX_BYTES - len("user.a") - 3)
