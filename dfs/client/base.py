@@ -41,6 +41,7 @@ from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder, Folders, has_contents, is_marker, matching, one_level
 from dfs.client.many_files.trees import Trees
 from dfs.client.names import check_name, check_parallel
+from dfs.client.parts.edits import Edit, Editor
 from dfs.client.parts.merges import Merges
 from dfs.client.parts.multipart import Multipart, condition
 from dfs.client.parts.recipes import RecipeQueue
@@ -317,6 +318,10 @@ class BaseClient:
     def multipart(self) -> Multipart:
         """The calls for multipart uploads, whose parts come in any order and from any client."""
         return Multipart(self._requests, self._recipes)
+
+    async def store_edit(self, edit: Edit) -> FileInfo:
+        """For the mount: store a new version of a file, and send only the bytes that the cluster lacks."""
+        return await Editor(self._context, self.multipart).store(edit)
 
     async def delete(
         self, name: str | None = None, *, file_id: int | None = None, if_version: int | None = None

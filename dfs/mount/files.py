@@ -3,7 +3,7 @@
 | what was done to the file | how it is stored |
 |---|---|
 | only writes with O_APPEND | as an append, so that several machines can write one log |
-| bytes added to a large file | as two parts: the stored bytes, which do not move, and the new ones |
+| a large file was edited, or copied | as an edit: the changed ranges are sent, and the others are shared |
 | anything else | whole; if it is written from start to end, the upload runs beside the writing |
 
 The last two replace only the version that was opened.  A store waits while the cluster is away, as on NFS, because a
@@ -21,24 +21,36 @@ from __future__ import annotations
 import errno
 import os
 import stat as modes
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 from attrs import Factory, define, evolve, frozen
 from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.api import Client, ClientOptions
 from dfs.client.download.download import DOWNLOAD_PARALLEL
-from dfs.client.errors import DFSError, FileExists, FileNotFound, NoSpace, PreconditionFailed, Unavailable
+from dfs.client.errors import (
+    DFSError,
+    FileExists,
+    FileGone,
+    FileNotFound,
+    Forbidden,
+    NoSpace,
+    PreconditionFailed,
+    Unavailable,
+)
+from dfs.client.parts.edits import Edit, Shared
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import UploadResult
 from dfs.client.upload.begin import LateProperties
+from dfs.client.upload_route import Uploadable
 from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
 from dfs.mount.inodes import CACHE_SECONDS, Holding, Inode, Inodes, refusal, type_of
-from dfs.mount.local_copy import TAIL_BYTES, CopyFolder, CopySource, LocalCopy
+from dfs.mount.local_copy import RANGES, TAIL_BYTES, CopyFolder, CopySource, LocalCopy, StoredRange
 from dfs.mount.quotas import Quotas
-from dfs.protocol.messages import ADMIN, Right, Source
+from dfs.protocol.messages import ADMIN, FileInfo, Right
 from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
@@ -48,6 +60,9 @@ from dfs.runtime.locks import Lock
 MAX_FILE_SIZE = 1 << 43
 MAX_WRITERS = 64  # processes that are told apart for one file
 MAX_IN_MEMORY = 256 << 10  # bytes that are read at once and uploaded from memory
+MAX_UNSHARED = 256 << 10  # so many stored bytes are fetched and sent again, which costs less than sharing them
+MAX_RANGES = 4096  # unchanged ranges that are told apart in one file
+MAX_COPIED = 1 << 30  # bytes of one copy_file_range, whose answer has 32 bits
 STORE_PATIENCE = 3600.0  # seconds that a store waits for the cluster: enough for a reboot
 PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
 """Failures of storing that programs are told as they are."""
@@ -104,7 +119,6 @@ class OpenFile:
     writers: set[int] = Factory(set)
     thread: int | None = None
     is_appended: bool = True
-    is_extended: bool = True
     is_sequential: bool = True
     is_emptied: bool = False
     error: int = 0
@@ -117,6 +131,7 @@ class Handle:
     The handle of one ``open`` call, with its own read-ahead.
 
     :ivar is_direct: its reads and writes go past the kernel's cache.
+    :ivar is_synced: it was opened with O_SYNC or O_DSYNC.
     :ivar losses: those of the file that this handle was told of.
     """
 
@@ -126,6 +141,7 @@ class Handle:
     is_direct: bool
     reader: RemoteFile | None
     losses: int
+    is_synced: bool = False
     lock: Lock = Factory(Lock)
 
 
@@ -179,7 +195,7 @@ class Files:
         file = self.opened.setdefault(inode, OpenFile(inode, inode.size, self._inodes.reactor.seconds()))
         reads = flags & os.O_ACCMODE != os.O_WRONLY
         is_direct = writes and (not reads or bool(flags & os.O_APPEND))
-        handle = Handle(file, reads, writes, is_direct, reader, file.losses)
+        handle = Handle(file, reads, writes, is_direct, reader, file.losses, bool(flags & os.O_DSYNC))
         file.handles.add(handle)
         inode.readers += reads
 
@@ -218,26 +234,33 @@ class Files:
         async with self._inodes.locked(file.inode.dentry):
             if file.error:
                 raise refusal(file.error)
-            if file.copy is None or offset + length <= file.copy.missing:
+            if file.copy is None:
                 return await self._read_stored(handle, offset, length)
-            missing = max(0, file.copy.missing - offset)
-            front = await self._read_stored(handle, offset, missing) if missing else b""
-            return front + await file.copy.read(offset + missing, length - missing)
 
-    async def _read_stored(self, handle: Handle, offset: int, length: int) -> bytes:
-        if not handle.file.inode.version:
+            def read_missing(missing: StoredRange) -> Awaitable[bytes]:
+                return self._read_stored(handle, missing.offset, missing.end - missing.start, missing.file)
+
+            return await _read_copy(file.copy, offset, offset + length, read_missing)
+
+    async def _read_stored(self, handle: Handle, offset: int, length: int, other: FileInfo | None = None) -> bytes:
+        """Read from the stored version of the handle's file, or from an ``other`` file that was copied into it."""
+        inode = handle.file.inode
+        if not (other or inode.version):
             return b""
         async with Holding(self._inodes.reactor, handle.lock.acquire(), handle.lock.release):
-            if handle.reader is None or handle.reader.info.file_id != handle.file.inode.version:
-                handle.reader = await self._reader(self._client, handle.file.inode)
+            if handle.reader is None or handle.reader.info.file_id != (other.file_id if other else inode.version):
+                handle.reader = await self._reader(self._client, inode, other)
             handle.reader.seek(offset)
             return await handle.reader.read(length)
 
-    async def _reader(self, client: Client, inode: Inode) -> RemoteFile:
+    async def _reader(self, client: Client, inode: Inode, other: FileInfo | None = None) -> RemoteFile:
         client = inode.view.client if inode.view else client
+        return await client.reopen((other or await self._info(client, inode), DOWNLOAD_PARALLEL, None, 0))
+
+    async def _info(self, client: Client, inode: Inode) -> FileInfo:
         if inode.info is None or inode.info.file_id != inode.version:
             inode.info = await client.stat(file_id=inode.version)
-        return await client.reopen((inode.info, DOWNLOAD_PARALLEL, None, 0))
+        return inode.info
 
     # ---- changing --------------------------------------------------------------------------
 
@@ -259,7 +282,8 @@ class Files:
             inode = file.inode
             file.is_appended &= offset is None
             offset = copy.size if offset is None else offset
-            await self._prepare(file, offset, copy.missing)
+            await self._prepare(file, offset)
+            await self._limit_ranges(file, offset)
             await copy.write(offset, data)
             self._modified(file, thread)
 
@@ -280,7 +304,7 @@ class Files:
         async with self._changing(file):
             file.is_appended = False
             if size:
-                await self._prepare(file, size, size)
+                await self._prepare(file, size)
                 await self._copy(file).truncate(size)
             else:
                 await self._discard(file)
@@ -288,32 +312,81 @@ class Files:
                 file.is_sequential = True
             self._modified(file, thread)
 
+    async def copy_range(
+        self, source: Handle, offset: int, target: Handle, start: int, length: int, thread: int
+    ) -> int:
+        """Let a range of the target share the stored bytes of the source, and return its length.
+
+        Raises EOPNOTSUPP where that is not possible or gains nothing.  The kernel then reads and writes the bytes.
+        """
+        origin = source.file.inode
+        file = target.file
+        length = min(length, origin.size - offset, MAX_COPIED)
+        is_crowded = file.copy is not None and len(file.copy.stored) >= MAX_RANGES
+        if length <= MAX_UNSHARED or target.is_synced or is_crowded or file.inode.is_removed or origin.is_dirty:
+            raise refusal(errno.EOPNOTSUPP)
+        if start + length > MAX_FILE_SIZE:
+            raise refusal(errno.EFBIG)
+
+        # The cluster shares only what it finds by name.
+        try:
+            info = await self._client.stat(origin.name)
+        except (FileNotFound, Forbidden):
+            raise refusal(errno.EOPNOTSUPP) from None
+        if info.file_id != origin.version or origin.is_dirty or offset + length > info.size:
+            raise refusal(errno.EOPNOTSUPP)
+
+        await self.quotas.admit(file.inode, max(file.inode.size, start + length))
+        async with self._changing(file):
+            file.is_appended = file.is_sequential = False
+            await self._cancel_early(file)
+            await self._copy(file).share(start, start + length, info, offset)
+            self._modified(file, thread)
+        return length
+
     def _copy(self, file: OpenFile) -> LocalCopy:
         if file.copy is None:
             file.copy = LocalCopy(self._copies, file.inode.name, file.stored)
         return file.copy
 
-    async def _prepare(self, file: OpenFile, offset: int, needed: int) -> None:
-        """Prepare the local copy for a change at ``offset``, after which ``needed`` stored bytes are still in use."""
+    async def _prepare(self, file: OpenFile, offset: int) -> None:
+        """Prepare the local copy for a change at ``offset``.  A small file is fetched, since it will be sent whole.  So
+        is a removed one, which the cluster keeps only for a while.
+        """
         copy = self._copy(file)
-        file.is_extended &= offset >= file.stored
         if offset < copy.size - TAIL_BYTES or (file.early is not None and offset <= file.early.source.taken):
             file.is_sequential = False
             await self._cancel_early(file)
-        if offset < copy.missing:
-            await self._fetch(self._client, file, needed)
+        if offset < file.stored and (file.stored <= MAX_UNSHARED or file.inode.is_removed):
+            await self._fetch(self._client, file, 0, file.stored)
 
-    async def _fetch(self, client: Client, file: OpenFile, length: int) -> None:
+    async def _limit_ranges(self, file: OpenFile, offset: int) -> None:
+        """Before a write at ``offset``, give up an unchanged range near it if there are too many."""
         copy = self._copy(file)
-        offset = 0
+        if len(copy.stored) >= MAX_RANGES:
+            neighbour = copy.shorter_neighbour(offset)
+            await self._fetch(self._client, file, neighbour.start, neighbour.end)
+            copy.unshare(neighbour.start, neighbour.end)
 
-        async def write(data: bytearray) -> None:
-            nonlocal offset
-            await copy.write(offset, memoryview(data))
-            offset += len(data)
+    async def _fetch_all(self, client: Client, file: OpenFile) -> None:
+        await self._fetch(client, file, 0, self._copy(file).size)
 
-        await (await self._reader(client, file.inode)).stream(write, 0, length)
-        copy.missing = 0
+    async def _fetch(self, client: Client, file: OpenFile, start: int, end: int) -> None:
+        """Fetch what the local copy lacks between ``start`` and ``end``."""
+        copy = self._copy(file)
+        at = 0
+
+        async def fill(data: bytearray) -> None:
+            nonlocal at
+            await copy.fill(at, memoryview(data))
+            at += len(data)
+
+        for missing in copy.missing(start, end):
+            at = missing.start
+            reader = await self._reader(client, file.inode, missing.file)
+            await reader.stream(fill, missing.offset, missing.end - missing.start)
+        if start == 0 and not copy.missing(end):
+            await copy.mark_whole()
 
     def _modified(self, file: OpenFile, thread: int) -> None:
         if not file.inode.is_dirty:
@@ -363,9 +436,13 @@ class Files:
         number = getattr(error, "errno", 0)
         file.error = number if number in PASSED_ON else errno.EIO
         reason = getattr(error, "message", str(error))
-        if isinstance(error, PreconditionFailed | FileExists | FileNotFound):
+        if isinstance(error, PreconditionFailed | FileExists | FileNotFound | FileGone):
             file.error = errno.ESTALE
             reason = "it was changed elsewhere meanwhile"
+            if file.inode.is_dirty and not file.is_appended:
+                # The user's changes are of little use without the version that they were made to.
+                with suppress(DFSError, DiskError, OSError):  # then the warning says which bytes the copy has
+                    await self._fetch_all(self._client, file)
         file.inode.version = 0
         file.inode.is_outdated = True
         await self._leave_copy(file, reason)
@@ -377,9 +454,12 @@ class Files:
         was_dirty = inode.is_dirty
         inode.is_dirty = False
         await self._cancel_early(file)
-        if was_dirty and copy.size > copy.missing and not inode.is_removed:
+        missing = sum(each.end - each.start for each in copy.missing())
+        if was_dirty and copy.size > missing and not inode.is_removed:
             file.copy = None
-            which = f" from offset {copy.missing} on" if copy.missing else ""
+            which = f" from offset {missing} on" if missing else ""
+            if copy.has_list:
+                which = f" in the changed ranges (see the {RANGES} file beside the copy)"
             try:
                 where = f"; its bytes{which} are in {await copy.keep()}"
             except (DiskError, OSError) as failure:
@@ -453,9 +533,11 @@ class Files:
             file.is_emptied = False
             file.writers = set()
             file.thread = None
-            if copy.missing or file.is_appended:
+            if copy.missing() or file.is_appended:
                 await self._discard(file)
-            file.is_appended = file.is_extended = True
+            else:
+                await copy.mark_stored()
+            file.is_appended = True
 
     def is_held_up(self, seconds: float) -> bool:
         """Whether a store is under way, and the cluster has not answered for so long."""
@@ -470,8 +552,8 @@ class Files:
         inode = file.inode
         if file.is_appended:
             await self._append(file)
-        elif file.is_extended and CHUNK_SIZE <= file.stored < self._copy(file).size:
-            await self._extend(file)
+        elif sum(each.end - each.start for each in self._copy(file).stored) > MAX_UNSHARED:
+            await self._edit(file)
         else:
             inode.version = (await self._replace(file)).file_id
             inode.properties = self._properties(inode)
@@ -480,15 +562,14 @@ class Files:
         early = file.early
         copy = self._copy(file)
         if early is not None and early.name == file.inode.name and not early.result.called:
-            early.source.end()
+            early.source.end(copy.size)
             file.early = None
             if isinstance(result := await early.result, Exception):
                 raise result
             return result
         await self._cancel_early(file)  # its folder was renamed, or it failed some time ago
-        if copy.missing:
-            await self._fetch(self._storing, file, copy.missing)
-        return await self._upload(file.inode, await self._source(copy, 0, self.options.chunk_size))
+        await self._fetch_all(self._storing, file)
+        return await self._upload(file.inode, await self._source(copy, 0, copy.size))
 
     async def _append(self, file: OpenFile) -> None:
         """Store the new bytes as an append.  The bytes go to whatever regular file has the name now, and the inode
@@ -500,7 +581,7 @@ class Files:
             with suppress(FileNotFound):
                 if type_of((await client.stat(inode.name)).properties or Properties()) != modes.S_IFREG:
                     raise PreconditionFailed(f"{inode.name!r} is no longer a regular file")
-        await self._upload(inode, await self._source(self._copy(file), file.stored, self.options.chunk_size), True)
+        await self._upload(inode, await self._source(self._copy(file), file.stored, self._copy(file).size), True)
         size = inode.size
         try:
             self._inodes.update(inode, await client.stat(inode.name))
@@ -510,25 +591,44 @@ class Files:
         if inode.cached or inode.size != size:  # others may have written too
             self._inodes.invalidate(inode, 0)
 
-    async def _extend(self, file: OpenFile) -> None:
+    async def _edit(self, file: OpenFile) -> None:
         inode = file.inode
-        multipart = self._storing.multipart
-        source = await self._source(self._copy(file), file.stored, self.options.chunk_size)
-        upload = await multipart.begin(inode.name, self._properties(inode), self._replication(inode))
-        try:
-            old = await multipart.copy_part(upload, 1, Source(inode.name, inode.version))
-            new = await multipart.upload_part(upload, 2, source, chunk_size=self.options.chunk_size)
-            self._inodes.update(inode, await multipart.complete(upload, [old, new], if_version=inode.version))
-        except DFSError:
-            with suppress(DFSError):  # then it expires
-                await self._client.multipart.abort(upload)
-            raise
+        copy = self._copy(file)
+        client = self._storing
+        readers: dict[int, RemoteFile] = {}
 
-    async def _source(self, copy: LocalCopy, start: int, chunk_size: int | None) -> bytes | CopySource:
-        if copy.size - start <= MAX_IN_MEMORY:
-            return await copy.read(start, MAX_IN_MEMORY)
-        source = CopySource(copy, start, chunk_size)
-        source.end()
+        async def read_missing(missing: StoredRange) -> bytes:
+            file_id = missing.file.file_id if missing.file else inode.version
+            if file_id not in readers:
+                readers[file_id] = await self._reader(client, inode, missing.file)
+            return await readers[file_id].read_range(missing.offset, missing.end - missing.start)
+
+        read = partial(_read_copy, copy, read_missing=read_missing)
+
+        async def stream(start: int, end: int) -> AsyncIterator[bytes]:
+            for offset in range(start, end, CHUNK_SIZE):
+                yield await read(offset, min(end, offset + CHUNK_SIZE))
+
+        async def source(start: int, end: int) -> Uploadable:
+            if not copy.missing(start, end):
+                return await self._source(copy, start, end)
+            return await read(start, end) if end - start <= CHUNK_SIZE else stream(start, end)
+
+        shared = [
+            Shared(each.start, each.end, each.file or await self._info(client, inode), each.offset)
+            for each in copy.stored
+        ]
+        properties = self._properties(inode)
+        options = self._replication(inode), self.options.chunk_size
+        info = await client.store_edit(Edit(inode.name, inode.version, copy.size, shared, source, properties, *options))
+        inode.properties = properties
+        self._inodes.update(inode, info)
+
+    async def _source(self, copy: LocalCopy, start: int, end: int) -> bytes | CopySource:
+        if end - start <= MAX_IN_MEMORY:
+            return await copy.read(start, end - start)
+        source = CopySource(copy, start, self.options.chunk_size)
+        source.end(end)
         return source
 
     async def _upload(self, inode: Inode, source: bytes | CopySource, append: bool = False) -> UploadResult:
@@ -576,3 +676,18 @@ class Files:
         file.copy = None
         if copy is not None:
             await copy.discard()
+
+
+async def _read_copy(
+    copy: LocalCopy, start: int, end: int, read_missing: Callable[[StoredRange], Awaitable[bytes]]
+) -> bytes:
+    """Read a range of a local copy.  What the copy lacks comes from ``read_missing``."""
+    pieces = []
+    for missing in copy.missing(start, end):
+        if start < missing.start:
+            pieces.append(await copy.read(start, missing.start - start))
+        pieces.append(await read_missing(missing))
+        start = missing.end
+    if start < end:
+        pieces.append(await copy.read(start, end - start))
+    return b"".join(pieces)

@@ -1,6 +1,9 @@
 """Keeps the bytes of a file that is being written in a local file, until they are stored (write-back).
 
-A write is in the local copy before it is answered, so a mount that is killed leaves whole copies.  They are not synced.
+A write is in the local copy before it is answered, so a mount that is killed loses none.  Copies are not synced.
+
+The copy of an edited file is sparse: what did not change stays in the cluster.  A text file beside it, named like it
+with RANGES at the end, tells the user which bytes it holds.  Each line has the offset and the length of one range.
 """
 
 from __future__ import annotations
@@ -9,16 +12,18 @@ import fcntl
 import os
 import tempfile
 import time
-from collections.abc import Callable
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from zope.interface import implementer
 
 from dfs.client.upload.sources import FileBody, IResizableSource
 from dfs.disk.real import RealDisk, RealFile
 from dfs.disk.sparse import BLOCK, write_sparse
+from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.flow_switch import FlowSwitch
 from dfs.runtime.interfaces import IThreads
@@ -27,6 +32,8 @@ T = TypeVar("T")
 
 TAIL_BYTES = 256 << 10
 """Bytes at the end of a copy that its upload leaves for later, because programs often go back a little."""
+
+RANGES = ".ranges"
 
 MAX_INLINE_BYTES = 128 << 10
 MAX_INLINE_SECONDS = 0.002
@@ -63,31 +70,65 @@ class CopyFolder:
 def abandoned(folder: str) -> list[str]:
     """The paths of the local copies that no mount is writing, as after a crash.  Blocks."""
     found = []
-    for name in sorted(os.listdir(folder)):
+    for name in sorted(name for name in os.listdir(folder) if not name.endswith(RANGES)):
         with suppress(OSError), open(path := os.path.join(folder, name), "rb") as file:  # in use, or just removed
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             found.append(path)
     return found
 
 
+class StoredRange(NamedTuple):
+    """The bytes from ``start`` to ``end`` of a copy, which the cluster has too.
+
+    :ivar file: has them from ``offset`` on.  None stands for the stored version of the file itself.
+    :ivar is_missing: they are in the cluster only.
+    """
+
+    start: int
+    end: int
+    file: FileInfo | None
+    offset: int
+    is_missing: bool
+
+    def cut(self, start: int, end: int) -> StoredRange:
+        """The part of this range that lies between ``start`` and ``end``."""
+        start = max(start, self.start)
+        return StoredRange(start, min(end, self.end), self.file, self.offset + start - self.start, self.is_missing)
+
+
 class LocalCopy:
     """
-    The local copy of a file that is being changed.  Make one call at a time; each raises DiskError or OSError.
+    The local copy of a file that is being changed.  Make one change at a time.  Calls raise DiskError or OSError.
 
     :param name: the file's name in the cluster, after which the copy is named.
-    :ivar missing: so many bytes at the beginning are in the cluster only.
+    :param size: that of the stored version, all of which is missing at first.
+    :ivar stored: the ranges that need not be sent, in order.
     :ivar file: None until the first change.
+    :ivar has_list: the list of its ranges lies beside the file.
     """
 
-    def __init__(self, folder: CopyFolder, name: str, missing: int) -> None:
+    def __init__(self, folder: CopyFolder, name: str, size: int) -> None:
         self._folder = folder
         self._name = name
         self._descriptor = -1
         self.file: RealFile | None = None
-        self.missing = self.size = missing
+        self.size = size
+        self.stored = [StoredRange(0, size, None, 0, True)] if size else []
+        self.has_list = False
+        self._is_partial = bool(size)  # some bytes may be missing
+
+    def missing(self, start: int = 0, end: int | None = None) -> list[StoredRange]:
+        """The ranges between ``start`` and ``end`` that are in the cluster only."""
+        end = self.size if end is None else end
+        return [each.cut(start, end) for each in self.stored[self._overlap(start, end)] if each.is_missing]
+
+    def shorter_neighbour(self, offset: int) -> StoredRange:
+        """The shorter one of the two stored ranges around ``offset``.  There must be one."""
+        index = self._overlap(offset, offset).start
+        return min(self.stored[max(0, index - 1) : index + 1], key=lambda each: each.end - each.start)
 
     async def read(self, offset: int, length: int) -> bytes:
-        """Read a range of the copy.  It must lie behind the ``missing`` bytes."""
+        """Read a range of the copy.  None of it may be missing."""
         if offset >= self.size:
             return b""
         assert self.file is not None
@@ -95,6 +136,63 @@ class LocalCopy:
         return await self._folder.run(length, partial(self.file.pread, length, offset))
 
     async def write(self, offset: int, data: memoryview) -> None:
+        end = offset + len(data)
+        await self._write(offset, data)
+        await self._change(min(offset, self.size), end, max(self.size, end))
+
+    async def truncate(self, size: int) -> None:
+        await self._folder.run(self.size, lambda: self._opened().truncate(size))
+        await self._change(min(size, self.size), max(size, self.size), size)
+
+    async def share(self, start: int, end: int, file: FileInfo, offset: int) -> None:
+        """Let a range be that of a stored file from ``offset`` on, without fetching it."""
+        former = self.size
+        await self._folder.run(0, lambda: self._opened().truncate(max(former, end)))
+        self.size = max(former, end)
+        self._is_partial = True
+
+        # A long copy comes in several calls.  Another bucket shares it only in one piece.
+        for before in self.missing(start - 1, start):
+            if before.file is not None and (before.file.file_id, before.offset) == (file.file_id, offset - 1):
+                whole = self.stored[self._overlap(start - 1, start).start]
+                start, offset = whole.start, whole.offset
+        self._replace(start, end, [StoredRange(start, end, file, offset, True)])
+        await self._note(former, max(former, start))
+
+    async def fill(self, offset: int, data: memoryview) -> None:
+        """Put in missing bytes that were fetched."""
+        await self._write(offset, data)
+        end = offset + len(data)
+        self._replace(offset, end, [each._replace(is_missing=False) for each in self.missing(offset, end)])
+
+    def unshare(self, start: int, end: int) -> None:
+        """Let a range count as changed.  None of it may be missing."""
+        self._replace(start, end, [])
+
+    async def mark_whole(self) -> None:
+        """Note that all missing bytes were fetched."""
+        self._is_partial = False
+        if self.has_list:
+            await self._folder.run(0, partial(self._remove_list, self._opened()))
+
+    async def mark_stored(self) -> None:
+        """Note that the copy, of which nothing is missing, has become the stored version."""
+        self.stored = [StoredRange(0, self.size, None, 0, False)] if self.size else []
+        await self.mark_whole()
+
+    def _overlap(self, start: int, end: int) -> slice:
+        """The place in ``stored`` of the ranges that have a byte between ``start`` and ``end``."""
+        first = bisect_right(self.stored, start, key=lambda each: each.end)
+        return slice(first, bisect_left(self.stored, end, key=lambda each: each.start) if start < end else first)
+
+    def _replace(self, start: int, end: int, ranges: list[StoredRange]) -> None:
+        place = self._overlap(start, end)
+        former = self.stored[place]
+        before = [each.cut(each.start, start) for each in former[:1] if each.start < start]
+        after = [each.cut(end, each.end) for each in former[-1:] if end < each.end]
+        self.stored[place] = before + ranges + after
+
+    async def _write(self, offset: int, data: memoryview) -> None:
         size = max(self.size, offset + len(data))
 
         def write() -> None:
@@ -106,11 +204,41 @@ class LocalCopy:
                 file.truncate(size)
 
         await self._folder.run(len(data), write)
-        self.size = size
 
-    async def truncate(self, size: int) -> None:
-        await self._folder.run(self.size, lambda: self._opened().truncate(size))
+    async def _change(self, start: int, end: int, size: int) -> None:
+        """Note that the bytes from ``start`` to ``end`` have changed, and that the copy now has this size."""
+        is_edit = bool(self.stored and self.stored[self._overlap(start, end)])
+        is_longer = size > self.size
         self.size = size
+        if is_edit:
+            self._replace(start, end, [])
+        if (is_edit or is_longer) if self.has_list else (is_edit and self._is_partial):
+            await self._note(start, min(end, size))
+
+    async def _note(self, start: int, end: int) -> None:
+        """Add a changed range to the list beside the copy.  A new list gets all changes so far."""
+        ranges = [(start, end)] if self.has_list else self._changed()
+        text = "".join(f"{first} {last - first}\n" for first, last in ranges if first < last)
+
+        def note() -> None:
+            with open(os.open(self._opened().path + RANGES, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "w") as out:
+                out.write(text)
+
+        await self._folder.run(len(text), note)
+        self.has_list = True
+
+    def _changed(self) -> Iterator[tuple[int, int]]:
+        start = 0
+        for each in self.stored:
+            yield start, each.start
+            start = each.end
+        yield start, self.size
+
+    def _remove_list(self, file: RealFile) -> None:
+        if self.has_list:
+            with suppress(FileNotFoundError):  # the user has tidied the folder
+                os.unlink(file.path + RANGES)
+        self.has_list = False
 
     async def keep(self) -> str:
         """Make the copy durable and leave it to the user.  Returns its path."""
@@ -120,6 +248,9 @@ class LocalCopy:
             self.file = None
             file.sync()
             file.close()
+            if self.has_list:
+                with open(file.path + RANGES, "a") as ranges:
+                    os.fsync(ranges)
             RealDisk().sync_folder(self._folder.path)
             return file.path
 
@@ -130,6 +261,7 @@ class LocalCopy:
         def discard(file: RealFile) -> None:
             with suppress(FileNotFoundError):  # the user has tidied the folder
                 os.unlink(file.path)
+            self._remove_list(file)
             file.close()
 
         file = self.file
@@ -163,17 +295,21 @@ class CopySource:
         self.taken = start
         self.size: int | None = None
 
+    @property
+    def _end(self) -> int:
+        return self._copy.size if self.size is None else self._start + self.size
+
     async def choose_chunk_size(self, large: int) -> int:
         """Take the large chunk size that the folder advises, if the file is longer than one usual chunk.  The bytes
         wait on the disk, so large chunks cost no memory here.
         """
-        if large and self._copy.size - self._start > self._chunk_size:
+        if large and self._end - self._start > self._chunk_size:
             self._chunk_size = large
         return self._chunk_size
 
-    def end(self) -> None:
-        """Fix the size of the source, because writing has ended."""
-        self.size = self._copy.size - self._start
+    def end(self, offset: int) -> None:
+        """Let the source end at this offset of the copy, because writing has ended."""
+        self.size = offset - self._start
         self.grown.open()
 
     async def next_body(self) -> FileBody | None:
@@ -182,12 +318,12 @@ class CopySource:
         while self.size is None and copy.size <= start + self._chunk_size + TAIL_BYTES:
             self.grown.shut()
             await self.grown.passed()
-        if start == copy.size:
+        if start == self._end:
             return None
         assert copy.file is not None
-        self.taken = min(copy.size, start + self._chunk_size)
+        self.taken = min(self._end, start + self._chunk_size)
         index = (start - self._start) // self._chunk_size
-        return FileBody(copy.file, index, start, self.taken - start, self.taken == copy.size)
+        return FileBody(copy.file, index, start, self.taken - start, self.taken == self._end)
 
     async def check_unchanged(self) -> None:
         """Do nothing: a write to bytes that were already read cancels the upload first."""

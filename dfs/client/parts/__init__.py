@@ -1,6 +1,7 @@
 """Files that are made of parts of others.
 
 multipart  multipart uploads, copies and compositions
+edits      new versions of a file that share its unchanged bytes
 merges     an append replaces the small pieces of its file by one
 recipes    stores what a rebuild needs to know of them
 """

@@ -8,8 +8,9 @@ from functools import partial
 
 from attrs import evolve
 
-from dfs.client import Properties, Source
+from dfs.client import Client, Properties, Source
 from dfs.client.errors import Forbidden, PreconditionFailed, Unavailable
+from dfs.client.parts.edits import Edit, Shared
 from dfs.client.rebuild.rebuild import Rebuild, Report, Settings
 from dfs.client.rebuild.recovery import Finding, Verdict
 from dfs.client.upload.begin import LateProperties, UploadOptions
@@ -256,8 +257,23 @@ async def nothing_to_rebuild(env: Environment) -> None:
     check("nothing is rebuilt into it" in error.message, f"it says {error.message!r}")
 
 
+async def edit_twice(env: Environment, files: Client) -> None:
+    """Store the file "edited", and change two ranges of it, one after the other."""
+
+    async def source(start: int, end: int) -> bytes:
+        return env.stored["edited"][start:end]
+
+    await env.put("edited", 70_000)
+    for start in (100, 50_000):
+        info = await files.stat("edited")
+        end = start + len(b"changed")
+        env.stored["edited"] = env.stored["edited"][:start] + b"changed" + env.stored["edited"][end:]
+        shared = [Shared(0, start, info, 0), Shared(end, info.size, info, end)]
+        await files.store_edit(Edit("edited", info.file_id, info.size, shared, source, Properties()))
+
+
 async def compose_all_kinds(env: Environment) -> None:
-    """Store files that are appended to, copied, renamed, made of parts, and made of more rows than one recipe has."""
+    """Store files that are appended to, edited, copied, renamed, made of parts, or of more rows than a recipe has."""
     files = await env.client.enter()
     stored = env.stored
     await env.put("log", 70_000)
@@ -275,6 +291,7 @@ async def compose_all_kinds(env: Environment) -> None:
     upload = await files.multipart.begin("parts", Properties(content_type="a/b"))
     parts = [await files.multipart.upload_part(upload, n, b"part %d" % n) for n in (2, 1)]
     await files.multipart.complete(upload, parts[::-1])
+    await edit_twice(env, files)
     await env.sleep(2.0)
     await files.rename("fork", "renamed")
     half = stored["source"][:300:2]

@@ -58,6 +58,8 @@ MAX_CONFIGURATION = "raft.codec.MAX_CONFIGURATION"
 MAX_RUNS = "protocol.lineage.MAX_RUNS"
 
 GROUPS = (
+    # The client
+    Group("edits that join pieces", {"client.parts.edits.FREE_PIECES": (1, 3)}, chance=0.5),
     # The chunk server
     Group(
         "a saved index",

@@ -1,12 +1,12 @@
-"""Clients that change a few shared files: they replace, append, copy, compose, send parts, set properties, delete and
-restore, with and without conditions. :mod:`dfs.simulation.history.versions` checks the answers.
+"""Clients that change a few shared files: they replace, append, edit, copy, compose, send parts, set properties,
+delete and restore, with and without conditions. :mod:`dfs.simulation.history.versions` checks the answers.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from itertools import count
+from itertools import count, pairwise
 from typing import Any, Protocol
 
 from attrs import evolve
@@ -14,6 +14,7 @@ from zope.interface import implementer
 
 from dfs.client import Client, Properties, Source
 from dfs.client.errors import DFSError, FileExists, FileGone, FileNotFound, PreconditionFailed, UploadGone
+from dfs.client.parts.edits import Edit, Shared
 from dfs.client.small.transfer import HeldSource
 from dfs.client.upload.sources import ChunkBody, IReceivingSource
 from dfs.protocol.limits import MAX_SMALL
@@ -80,7 +81,7 @@ class Changes:
 
     def draw(self, dice: Dice) -> tuple[Act, str]:
         acts = [self.replace, self.append, self.append, self.compose, self.parts, self.set, self.remove, self.restore]
-        return dice.pick([*acts, self.read_on]), dice.pick(NAMES)
+        return dice.pick([*acts, self.read_on, self.edit, self.edit]), dice.pick(NAMES)
 
     async def finish(self, files: Client) -> None:
         for name in NAMES:
@@ -159,6 +160,29 @@ class Changes:
                 self._violated(f"upload {upload.upload_id:x} was completed twice")
         with suppress(UploadGone):
             await multipart.abort(upload)
+
+    async def edit(self, files: Client, dice: Dice, name: str) -> None:
+        """Overwrite a few ranges of a file and perhaps shorten it, as a mount does."""
+        await self.read(files, name)
+        info = await files.stat(name)
+        seen = self._versions.get(info.file_id)
+        if seen is None or not seen.content:
+            return
+        size = dice.pick([info.size, info.size, 1 + dice.below(info.size)])
+        content = bytearray(seen.content[:size])
+        shared = []
+        for turn, (start, end) in enumerate(pairwise(sorted({0, size, *(dice.below(size) for _ in range(4))}))):
+            if turn % 2:
+                content[start:end] = dice.content(end - start)
+            else:
+                shared.append(Shared(start, end, info, start))
+        new = Version(next(self._stamps), bytes(content))
+
+        async def source(start: int, end: int) -> bytes:
+            return new.content[start:end]
+
+        storing = files.store_edit(Edit(name, info.file_id, size, shared, source, _stamped(new.stamp)))
+        await self._change(name, f"edit {new.stamp}", storing, seen.is_in, lambda _: new)
 
     async def set(self, files: Client, dice: Dice, name: str) -> None:
         if name in self._latest:

@@ -21,7 +21,7 @@ class MountTests(MountCase):
         self.patch(channel, "MAX_INODES", 300)
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
-            self.close_to_open, self.two_writers, self.large_files, self.names, self.many_names,
+            self.close_to_open, self.two_writers, self.large_files, self.edits, self.names, self.many_names,
             self.properties, self.rights, self.the_command, self.lost_cluster,
         ):  # fmt: skip
             step()
@@ -78,6 +78,19 @@ class MountTests(MountCase):
         for name, wanted in {"folder/large": content, "patched": b"head" + content[4:], "grown": content * 2}.items():
             self.assertTrue((self.b / name).read_bytes() == wanted, name)
         self.assertEqual(self.document("stat", "grown")["digest"][:5], "dfs2:")
+
+    def edits(self):
+        content = bytearray(os.urandom(MIB))
+        (self.a / "edited").write_bytes(content)
+        with (self.a / "edited").open("r+b", 0) as file, (self.a / "copied").open("w+b", 0) as copy:
+            os.pwrite(file.fileno(), b"page", 5000)
+            content[5000:5004] = b"page"
+            os.fsync(file)
+            self.assertEqual(os.copy_file_range(file.fileno(), copy.fileno(), 2 * MIB), MIB)
+            self.assertTrue(os.pread(copy.fileno(), MIB, 0) == content)
+        self.assertEqual([(self.b / name).read_bytes() == content for name in ("edited", "copied")], [True] * 2)
+        (digest,) = {self.document("stat", name)["digest"] for name in ("edited", "copied")}
+        self.assertEqual(digest[:5], "dfs2:")
 
     def names(self):
         with (self.a / "file").open("r+b", 0) as replaced, (self.a / "saved").open("wb", 0) as saved:
