@@ -23,6 +23,9 @@ from dfs.test.harness import DFS, ServeCluster
 
 GROUPS = "open unlink mkdir rmdir rename truncate ftruncate symlink utimensat"
 
+FSX_SIZE = 8 << 20  # the mount stores a small file whole, and only a large one by its changed ranges
+FSX_LENGTH = 400_000  # of one operation, at most; enough for copy_file_range to share its bytes
+
 EXCEPTIONS = {
     "unlink/00": (18, "no hard links"),
     "rename/00": (30, "no hard links"),
@@ -68,7 +71,8 @@ def fsx(path: Path, logs: str, folder: Path, operations: int) -> bool:
     """Run the file system exerciser fsx, and return whether it passes.  Its -c, which reopens the file, is not used:
     that drops the caches of the whole machine.
     """
-    command = [str(path), "-q", "-N", str(operations), "-P", logs, f"{folder}/fsx"]
+    command = [str(path), "-q", "-N", str(operations), "-l", str(FSX_SIZE), "-P", logs, f"{folder}/fsx"]
+    command += ["-o", str(FSX_LENGTH)]
     return not subprocess.run(command, check=False).returncode
 
 
