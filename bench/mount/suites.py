@@ -25,6 +25,8 @@ GROUPS = "open unlink mkdir rmdir rename truncate ftruncate symlink utimensat"
 
 FSX_SIZE = 8 << 20  # the mount stores a small file whole, and only a large one by its changed ranges
 FSX_LENGTH = 400_000  # of one operation, at most; enough for copy_file_range to share its bytes
+FSX_WAYS = {"mapped": [], "direct": ["-Z", "-R", "-W", "-y"]}
+"""Each gets half of the operations.  The second syncs each write, and reads past the kernel's cache."""
 
 EXCEPTIONS = {
     "unlink/00": (18, "no hard links"),
@@ -71,9 +73,9 @@ def fsx(path: Path, logs: str, folder: Path, operations: int) -> bool:
     """Run the file system exerciser fsx, and return whether it passes.  Its -c, which reopens the file, is not used:
     that drops the caches of the whole machine.
     """
-    command = [str(path), "-q", "-N", str(operations), "-l", str(FSX_SIZE), "-P", logs, f"{folder}/fsx"]
-    command += ["-o", str(FSX_LENGTH)]
-    return not subprocess.run(command, check=False).returncode
+    sizes = ["-N", str(operations // len(FSX_WAYS)), "-l", str(FSX_SIZE), "-o", str(FSX_LENGTH)]
+    commands = ([str(path), "-q", *sizes, *flags, "-P", logs, f"{folder}/{name}"] for name, flags in FSX_WAYS.items())
+    return not any(subprocess.run(command, check=False).returncode for command in commands)
 
 
 def main() -> int:
