@@ -226,6 +226,15 @@ class EditTests(SynchronousTestCase):
         await mount.files.release(target)
 
     @on_cluster
+    async def test_copy_beyond_a_quota(self, fs):
+        """A copy that does not fit fails at once, as a write does."""
+        mount, source = await self.opened(fs)
+        await fs.folders.set_quota("bucket", SIZE - 1)
+        target = await mount.create("bucket/copy")
+        self.assertEqual(await errno_of(mount.copy(source, 0, target, 0, SIZE)), errno.EDQUOT)
+        await mount.files.release(target)
+
+    @on_cluster
     async def test_removed_file(self, fs):
         """A file that is changed after its removal can be read when the cluster has let go of it."""
         mount, handle = await self.opened(fs)
