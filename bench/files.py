@@ -133,8 +133,7 @@ def measure_edits(mounts: Mounts, count: int, turn: int, scale: float) -> dict[s
     mib = max(1, round(EDITED_MIB * scale))
     (folder := mounts.writer / f"edits-{turn}").mkdir()
     with open(folder / "large", "wb", buffering=0) as file:
-        for _ in range(mib):
-            file.write(os.urandom(MIB))
+        file.writelines(os.urandom(MIB) for _ in range(mib))
         os.fsync(file)
     os.sync()  # noqa: TID251 - no test runs this
 
