@@ -4,7 +4,8 @@ The owner of a file that cannot be read deletes it, or puts something else in it
 only bytes of that file.  So such a change is held like a mass delete, and the same confirmation releases it.
 
 The name of a file whose delete is held may get another file, as when a program makes its database anew.  That change is
-held too, because only the file's own return ends its hold.
+held too, because only the file's own return ends its hold.  After a gap in the feed nothing tells a delete from an
+overwrite.  So each file of the mirror's position then counts as held that the target still has, and the source has not.
 
 Nothing is stored.  The mirror's snapshot keeps the metadata of the lost file, and its position stays while a change is
 held, so each round decides anew.  The hold therefore also ends when the disks or the file's bytes are back.
@@ -17,12 +18,13 @@ from collections.abc import AsyncIterator
 
 from dfs.client.backup.options import Setup
 from dfs.client.backup.source.lost import CHECKS_AT_ONCE, is_lost, verified
+from dfs.client.backup.target.locations import Location, stored_entry
 from dfs.client.backup.target.state import State
 from dfs.client.base import BaseClient
 from dfs.client.errors import ChunkUnreadable, DFSError
 from dfs.client.s3_formats.s3_metadata import properties_of
-from dfs.client.sync.compare import Change
-from dfs.protocol.messages import FileInfo, FormerPage, ListFormer, Mirror
+from dfs.client.sync.compare import Change, Entry
+from dfs.protocol.messages import FileInfo, FormerPage, ListFormer, Mirror, Moment
 from dfs.runtime.concurrency import batches, gather
 
 MAX_LATER_FILES = 4
@@ -35,20 +37,29 @@ class LastCopies:
     :param source: shows the folder at the round's snapshot.
     :param missed: the state of a target that has missed rounds, as when it was put back.  Otherwise None.
     :ivar awaited: the paths whose delete is held.  The round sets them before it copies.
+    :ivar gap_until: is set in their place after a gap in the feed.  The deletes up to this stamp are held.
     :ivar held: how many changes were held back.
     :ivar held_as_lost: how many of them are not among ``awaited``.
     :ivar holds_a_copy: one of them is no delete, so the target lacks a file of the round's snapshot.
     """
 
     def __init__(
-        self, setup: Setup, client: BaseClient, source: BaseClient, mirror: Mirror, missed: State | None
+        self,
+        setup: Setup,
+        client: BaseClient,
+        source: BaseClient,
+        mirror: Mirror,
+        location: Location,
+        missed: State | None,
     ) -> None:
         self._setup = setup
+        self._location = location
         self._client = client
         self._source = source
         self._mirror = mirror
         self._missed = missed
         self.awaited = set[str]()
+        self.gap_until = 0
         self.held = self.held_as_lost = 0
         self.holds_a_copy = False
 
@@ -79,6 +90,8 @@ class LastCopies:
             return False
         successor = change.entry.info if change.action == "copy" else None
         formers = await self._former_files(self._mirror.folder + change.path, self._since(change))
+        if successor is not None and self.gap_until and await self._is_held_in_gap(change.path, at_target):
+            self.awaited.add(change.path)
         if successor is not None and change.path in self.awaited and at_target.size > 0:
             return not await self._has_returned(successor, formers, at_target.size)
         for former in formers:
@@ -87,6 +100,18 @@ class LastCopies:
             if await is_lost(self._client, former) and not (successor and await self._has_bytes(successor, former)):
                 return True
         return False
+
+    async def _is_held_in_gap(self, path: str, at_target: Entry) -> bool:
+        """Whether the target has the file of the mirror's position, and that lost its name up to ``gap_until``."""
+        folder = self._mirror.folder
+        position = self._mirror.position
+        page = await self._client._context.ask(ListFormer(folder + path, position), FormerPage)
+        if not page.files or page.files[0].until > self.gap_until:
+            return False
+
+        before = self._client.at(Moment(folder, position, 0, True, 0))
+        former = await stored_entry(before, folder, path)
+        return former is not None and await self._location.route_from(before, folder).is_same(path, former, at_target)
 
     async def _has_returned(self, successor: FileInfo, formers: list[FileInfo], size: int) -> bool:
         """Whether a file is the deleted one whose copy has this size.  If the source has forgotten that file, only the

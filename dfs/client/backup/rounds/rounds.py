@@ -106,7 +106,8 @@ class Round:
         self._sizes: dict[str, int] = {}  # of the files under way
         self._census = census.Census()
         self._has_missed_rounds = 0 < state.position < mirror.position  # as when the target was put back
-        self._last_copies = LastCopies(setup, client, self._source, mirror, state if self._has_missed_rounds else None)
+        missed = state if self._has_missed_rounds else None
+        self._last_copies = LastCopies(setup, client, self._source, mirror, location, missed)
         self._marker: dict[str, Any] = {}
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
@@ -438,7 +439,10 @@ class Round:
             return 0, vanished
 
         held_until = state.mass_delete_at if was_held else self._mirror.round
-        self._last_copies.awaited = replay.awaited(events or (), held_until, state.position)
+        if events is not None:
+            self._last_copies.awaited = replay.awaited(events, held_until, state.position)
+        elif self._mirror.position:
+            self._last_copies.gap_until = held_until
         return held, allowed if held else vanished
 
     async def _count_if_copied(self, vanished: Paths) -> int:

@@ -661,6 +661,32 @@ class GuardTests(MirrorCase):
         self.round()
         self.assert_mirrored()
 
+    def test_another_file_in_gap(self):
+        """That hold outlasts the feed, which ends after a week.  A file that was never deleted may still be changed."""
+        self.hold_junk()
+        self.put("junk/3", content=b"others")
+        self.renewed_round(1)
+        self.patch(feed, "FEED_ROWS", 1)
+        for content in (b"once", b"more"):
+            self.put("kept", content=content)
+            self.put("new")
+            self.world.run(6.0)
+            self.assertEqual(self.renewed_round(1)["held_deletes"], 4)
+            self.assertEqual([self.tree("b/")[path] for path in ("junk/3", "kept")], [b"junk/3", content])
+        self.mirror("confirm m")
+        self.renewed_round()
+        self.assert_mirrored()
+
+    def test_another_file_before_any_round(self):
+        """A disk that was in a drawer meets the mass delete and the other file at once, after a gap."""
+        self.round()
+        self.patch(feed, "FEED_ROWS", 1)
+        self.mistake()
+        self.put("kept", content=b"others")
+        self.world.run(6.0)
+        self.round(1)
+        self.assertEqual(self.tree("b/")["kept"], b"kept")
+
     def test_count(self):
         """A confirmation of a number is refused once more deletes are held."""
         self.hold_junk()
