@@ -88,6 +88,7 @@ class Round:
 
     :param retries: also try the owed names again.
     :ivar obstacle: why the round could not finish, apart from ``held`` deletes.
+    :ivar lack_of_room: in its place, why some files did not fit on the disk in a round that holds deletes.
     """
 
     def __init__(
@@ -112,13 +113,13 @@ class Round:
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
         self._moved = set[str]()  # the former paths of the copies that were renamed
-        self._lacks_files = False  # some did not fit, although the round has no obstacle
         self._is_guarding = False  # a mass delete is held, or was in the last round
         self.owed = {} if retries else dict(state.owed)
         self.counts: Counter[str] = Counter()
         self.held = 0
         self.is_full = False
         self.obstacle: DFSError | None = None
+        self.lack_of_room: DFSError | None = None
 
     @property
     def is_finished(self) -> bool:
@@ -204,7 +205,7 @@ class Round:
                 await self._delete_leftovers()
         self.held += self._last_copies.held
         if is_disk_full and self.held:  # the deletes may make room, and only a round that has ended can be confirmed
-            self._lacks_files = True
+            self.lack_of_room = self.obstacle
             self.obstacle = None
         if self.obstacle is not None:
             self.held = 0  # a count that is reported is that of a round which ran to its end
@@ -218,10 +219,11 @@ class Round:
         state = evolve(state, mass_delete_at=mirror.round if self.is_mass_delete else 0)
         if self._marker or not self.held:  # the copy of a removed folder keeps its mode
             state = evolve(state, marker=self._marker)
-        if (
-            self._lacks_files or self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds)
-        ):  # the next round meets it again
+        is_met_again = self.lack_of_room or self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds)
+        if is_met_again:
             state = evolve(state, position=self._state.position, position_ms=self._state.position_ms)
+        if self.lack_of_room:  # the copy is of no single moment
+            state = evolve(state, ended_ms=self._state.round_end_ms)
         if self.held:
             moved = census.Census(map(census.slot, self._moved))
             has_deleted = self._later is not None or not self.is_mass_delete

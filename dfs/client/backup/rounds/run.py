@@ -87,6 +87,7 @@ class Runner:
         self._pace = Pace(self._reactor, options)
         self._disk = removable.DiskNotes(is_directory(options.target))
         self._has_begun = self._renews = False
+        self._lacks_room = False  # the last round ran to its end, and its problem is only that the disk is full
         self._takes_over = options.take_over
         self._confirmed = 0  # the confirmation that the last round has seen
         self._announced = 0, ""  # the last round for which the state got a position of the source, and that position
@@ -230,7 +231,8 @@ class Runner:
         """Whether the pace lets a round begin.  One that has failed is tried again with its snapshot at any time, and a
         confirmation is carried out at once.
         """
-        has_failed = mirror.round > 0 and (bool(mirror.report.problem) or not self._renews)
+        has_problem = bool(mirror.report.problem) and not self._lacks_room
+        has_failed = mirror.round > 0 and (has_problem or not self._renews)
         return self._pace.allows_snapshot(mirror) or has_failed or self._is_newly_confirmed(mirror)
 
     def _is_newly_confirmed(self, mirror: Mirror) -> bool:
@@ -299,7 +301,7 @@ class Runner:
         step = MirrorStep.RENEW if is_renewed else MirrorStep.BEGIN
         mirror = await self._report(client, mirror, step, problem=mirror.report.problem if self._renews else "")
         self._has_begun = True
-        self._renews = False
+        self._renews = self._lacks_room = False
         retries = began >= self._retry_at
 
         try:
@@ -324,7 +326,7 @@ class Runner:
 
             renews = not work.is_finished
             problem = work.obstacle.message if work.obstacle else ""
-            await self._report(
+            reported = await self._report(
                 client,
                 mirror,
                 MirrorStep.REPORT if renews else MirrorStep.FINISH,
@@ -333,6 +335,8 @@ class Runner:
                 held_deletes=work.held,
                 keeps_past=keeps_past,
             )
+            if work.lack_of_room:  # only a report without a problem fixes what a confirmation covers
+                await self._report(client, reported, MirrorStep.REPORT, problem=cut_text(work.lack_of_room.message))
         except (CommandFailed, DFSError) as error:
             with suppress(DFSError):
                 if (await client.mirrors.find(mirror.name)).mirror.runner != self._number:
@@ -342,6 +346,7 @@ class Runner:
             raise
 
         self._renews = renews
+        self._lacks_room = work.lack_of_room is not None
         self._confirmed = mirror.confirmed
         self._saved_settings = settings
         self._round_at = began

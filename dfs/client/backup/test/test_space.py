@@ -127,3 +127,14 @@ class FullTests(SpaceCase):
         self.mirror(f"{PRUNE} --yes")
         self.round()
         self.mirror("check m /mnt/usb/backup")
+
+    def test_full_while_holding(self):
+        """A hold does not hide that new files have no room, and the copy is then of no single moment."""
+        self.delete(*self.tree("a/"))
+        self.put("4", content=b"4" * SIZE)
+        self.round(1)
+        found = self.do(self.fs.mirrors.find("m")).mirror
+        self.assertIn("is full", found.report.problem)
+        self.assertEqual(found.held_at, found.round)
+        self.mirror("test /mnt/usb/backup", 1)
+        self.assertIn("no single moment", self.errors.getvalue())
