@@ -29,8 +29,7 @@ EXAMPLES = """examples:
 async def test(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     key = read_key(options.backup_key) if options.backup_key else None
     setup = setup_of(options, settings, runtime, Printer(options.json, bar))
-    setup, address = await setup.for_copy(options.target)
-    result = await try_restore(setup, address, key)
+    result = await try_restore(setup, options.target, key)
     bar.end()
     if options.json:
         print_json(asdict(result) | {"passed": result.has_passed})

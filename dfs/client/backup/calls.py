@@ -136,15 +136,12 @@ async def prune_mirror(
         return await prune(setup, name, target, ask, **options)
 
 
-async def _reading_setup(
+def _reading_setup(
     context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, recorder: Recorder
-) -> tuple[Setup, str]:
-    """The setup and address of a call that reads a copy.  Without a login, a copy in a cluster lies in the caller's
-    own.
-    """
+) -> Setup:
+    """The setup of a call that reads a copy.  Without a login, a copy in a cluster lies in the caller's own."""
     check_logins(copy, transfer, bool(login), True, "login")
-    setup = Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)
-    return await setup.for_copy(copy)
+    return Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)
 
 
 def _parsed(key: str) -> BackupKey | None:
@@ -172,7 +169,7 @@ async def restore_mirror(
     with as_dfs_errors():
         if rights is not None and not callable(rights):
             raise UsageError("rights is a function that approves them", "`lambda names: True` approves all")
-        setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
+        setup, copy = await _reading_setup(context, copy, login, transfer, recorder).for_copy(copy)
         parsed = _parsed(key)
         folders = [under(each) for each in ([first] if isinstance(first, str) else first)]
         return await restore_all(setup, copy, parsed, force, at, approve if rights else None, old_keys, folders, ready)
@@ -189,7 +186,7 @@ async def restore_folder(
     **options: Any,
 ) -> RestoreResult:
     with as_dfs_errors():
-        setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
+        setup, copy = await _reading_setup(context, copy, login, transfer, recorder).for_copy(copy)
         if is_directory(folder):
             force, at = options["force"], options["at"]
             done = await restore_locally(setup, copy, context.disk, folder, force, at, _parsed(key))
@@ -208,7 +205,7 @@ async def restore_lost_files(
     **options: Any,
 ) -> LostResult:
     with as_dfs_errors():
-        setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
+        setup, copy = await _reading_setup(context, copy, login, transfer, recorder).for_copy(copy)
         return await restore_lost(setup, copy, key=_parsed(key), **options)
 
 
@@ -216,13 +213,12 @@ async def try_mirror(
     context: Context, copy: str, key: str, login: Login | str | None, transfer: TransferOptions, recorder: Recorder
 ) -> TrialResult:
     with as_dfs_errors():
-        setup, copy = await _reading_setup(context, copy, login, transfer, recorder)
-        return await try_restore(setup, copy, _parsed(key))
+        return await try_restore(_reading_setup(context, copy, login, transfer, recorder), copy, _parsed(key))
 
 
 async def mirror_times(
     context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, every: bool, key: str
 ) -> list[CopyTime]:
     with as_dfs_errors():
-        setup, copy = await _reading_setup(context, copy, login, transfer, MirrorRecorder())
+        setup, copy = await _reading_setup(context, copy, login, transfer, MirrorRecorder()).for_copy(copy)
         return await copy_times(setup, copy, every, _parsed(key))

@@ -14,7 +14,7 @@ from dfs.client.backup.restore.dating import Dating, unfinished_round
 from dfs.client.backup.restore.folder import Inventory
 from dfs.client.backup.source import exact_settings
 from dfs.client.backup.target import census
-from dfs.client.backup.target.catalog import Catalog, path_of, title_of
+from dfs.client.backup.target.catalog import Catalog, owner_of, path_of, title_of
 from dfs.client.backup.target.keys import load_with
 from dfs.client.backup.target.locations import BucketLocation, Location, open_location
 from dfs.client.backup.target.sample import Sample, length_to_read
@@ -34,11 +34,19 @@ NO_ROUND = "the mirror has not finished its first round, so files are missing"
 async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialResult:
     """Try a restore.  What is wrong with one bucket or file is told to the observer.  Raises DFSError, CommandFailed,
     UsageError.
+
+    :param copy: the address of a copy, or the name of its mirror.
     """
-    async with open_location(setup, copy) as opened:
+    setup, address = await setup.for_copy(copy)
+    async with open_location(setup, address) as opened:
         top, state = await load_with(opened, key, None, lambda location: location.load())
         if state is None:
             raise FileNotFound(f"no mirror has written to {top.title}", "give the target of the mirror")
+        name = copy.partition("/")[0]
+        if setup.stored is not None and state.name != name and owner_of(state) != setup.stored.former_owner:
+            hint = f"plug the disk of {name} in, or test this one by its address"
+            message = f"{top.title} holds the backup of the mirror {state.name}, not that of {name}"
+            raise Unavailable(message, hint if setup.stored.is_folder else "test it by its address")
         return await _Trial(setup).run(top, state, key)
 
 

@@ -87,6 +87,8 @@ class TurnsTests(TurnsCase):
             self.patch(self.second, name, lambda *_: self.fail("the other disk was touched"))
         for words in ("run usb --once", "check usb", "prune usb --yes"):
             self.assertIn("has the disk of the mirror usb-2", self.refusal(Unavailable, words))
+        self.assertIn("holds the backup of the mirror usb-2", self.refusal(Unavailable, "test usb"))
+        self.assertTrue(self.mirror("test usb-2")["passed"])
         self.assertEqual((self.listed()["usb"].disk, self.listed()["usb"].problem), ("absent", ""))
 
     @slow
