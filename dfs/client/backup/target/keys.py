@@ -16,7 +16,7 @@ from attrs import evolve
 from dfs.client.backup.options import Setup
 from dfs.client.backup.target.catalog import Catalog
 from dfs.client.backup.target.locations import BucketLocation, Location
-from dfs.client.backup.target.state import State, StateDamaged, StateEncrypted, not_encrypted
+from dfs.client.backup.target.state import State, StateDamaged, StateEncrypted, not_encrypted, plain_folder
 from dfs.client.base import BaseClient
 from dfs.client.errors import PermissionDenied
 from dfs.client.folders import under
@@ -69,7 +69,8 @@ async def load_with(
 
     must_be_encrypted = known is not None or (key is not None and not _accepts_plain(key, found, location.title))
     if found is not None and must_be_encrypted:
-        raise not_encrypted(location.title)
+        is_top = isinstance(found, State) and found.folder == ALL_BUCKETS  # only its users can show the key
+        raise not_encrypted(location.title) if is_top else plain_folder(location.title)
     return location, found
 
 

@@ -73,6 +73,14 @@ def not_encrypted(where: str) -> OtherKey:
     return NotEncrypted(f"the backup in {where} is not encrypted, so it has another key", hint, 6)
 
 
+def plain_folder(where: str) -> OtherKey:
+    hint = (
+        "if you made it with --no-encrypt, leave the backup key out. "
+        "If you did encrypt it, somebody has changed it, and --at takes an earlier copy"
+    )
+    return NotEncrypted(f"the backup in {where} is not encrypted", hint, 6)
+
+
 def wrong_key(where: str) -> OtherKey:
     hint = "give the key that `dfs mirror add` saved for it; a mirror with another key needs a new target"
     return OtherKey(f"the backup in {where} is encrypted with another backup key", hint, 7)

@@ -96,6 +96,9 @@ class KeyTests(SafeguardCase):
             self.assertTrue(self.mirror(f"test s3://backup/{name} --backup-key {self.key}")["passed"])
         refusal = self.refusal(self.mirror, f"test s3://backup/other --backup-key {self.key}")
         self.assertIn("is not encrypted, so it has another key", refusal)
+        refusal = self.refusal(self.mirror, f"restore s3://backup/plain/a dfs:found --backup-key {self.key}")
+        self.assertNotIn("another key", refusal)
+        self.assertIn("leave the backup key out", refusal)
 
     def test_no_second_key_unasked(self):
         """In a folder without the key's file, a second backup asks for that file."""
