@@ -39,17 +39,18 @@ class DriveTests(MountCase):
         (self.a / "docs/sub").mkdir(parents=True)
         with (self.a / "docs/new").open("wb", 0) as file:
             mark(file.fileno())
-            file.write(b"text")
+            file.write(b"text" * 2 * MIB)
         for name in "docs", "docs/sub":
             mark(self.a / name)
         (self.a / "docs/new").rename(self.a / "docs/sub/letter")
         (self.a / "docs/sub").rename(self.a / "docs/moved")
         letter = self.a / "docs/moved/letter"
-        for mode in "r+b", "ab", "wb":
+        for mode in "r+b", "ab":
             with letter.open(mode) as file:
                 file.write(b"more")
         subprocess.run(["cp", "-a", letter, self.a / "docs/by-cp"], check=True)
         self.document("cp", "docs/moved/letter", "docs/by-dfs")
+        letter.write_bytes(b"replaced")
         self.document("rm", "docs/by-cp")
         self.dfs("trash", "restore", "docs/by-cp")
 
@@ -98,6 +99,8 @@ class DriveTests(MountCase):
             self.refused(errno.EDQUOT, two.truncate, MIB + 1)
             two.write(bytes(MIB))
             self.refused(errno.EDQUOT, two.write, b"x")
+        with (office / "one").open("rb") as one, (office / "copy").open("wb") as copy:
+            self.refused(errno.EDQUOT, os.copy_file_range, one.fileno(), copy.fileno(), 2 * MIB)
         self.refused(errno.EDQUOT, os.truncate, office / "old", MIB + 1)
         self.assertGreater(shutil.disk_usage(self.a).total, 4 * MIB)
 
