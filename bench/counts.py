@@ -3,8 +3,8 @@
     python -m bench.counts [--check | --record | --accept-growth] [--json]
 
 Seconds vary with the machine and its load, so no test can rely on them.  Counts do not: the code that users run
-works in the simulator under fixed seeds, and does the same each time.  For a chunk, a small file, a coded object and
-an operation on names this counts, over all servers and the client,
+works in the simulator under fixed seeds, and does the same each time.  For a chunk, a small file, a coded object, a log
+and an operation on names this counts, over all servers and the client,
 
 - the sum of the calls of Python functions in Twisted and in dfs, without the simulator,
 - sends on sockets (with a window as wide as loopback's),
@@ -265,12 +265,30 @@ async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
     return found
 
 
+async def log(cluster: SimulatedCluster, meter: Meter) -> Counts:
+    """Measure the appends of lines to a log, with their merges, and the reading of the whole log."""
+    await cluster.wait_ready()
+    await cluster.sleep(SETTLE)
+    files = await cluster.client().enter()
+
+    async def append(name: str, count: int) -> None:
+        for _ in range(count):
+            await files.upload(bytes(50), name, append=True)
+
+    await append("first", 10)  # connections are open, and the codecs are compiled
+    await cluster.sleep(SETTLE)
+    found = {"append to a log": await meter.of(cluster, applied(cluster, append("log", OPERATIONS)), OPERATIONS)}
+    await cluster.sleep(SETTLE)
+    return found | {"log down": await meter.of(cluster, files.read("log"), 1)}
+
+
 def play(seed: int, meter: Meter) -> Counts:
-    """Measure all operations with one seed, on three new clusters."""
+    """Measure all operations with one seed, on four new clusters."""
     found = Counts()
     plain = ClusterSettings(chunk_size=CHUNK, scrubs_tables=False)  # the scrub is no operation's cost
     four = evolve(plain, chunk_servers=4)
-    for settings, script in (plain, measured), (four, objects), (evolve(four, short_circuit=True), objects):
+    local = evolve(four, short_circuit=True)
+    for settings, script in (plain, measured), (four, objects), (local, objects), (plain, log):
         world = World(seed)
         world.network.window = WINDOW
         cluster = SimulatedCluster(world, settings)

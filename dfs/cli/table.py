@@ -43,7 +43,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("delete", "files.namespace:DELETE", "Delete files.", "rm"),
         Row("sync", "sync:SYNC", "Give a folder the contents of another; copy only what differs."),
         Row("mount", "files.mount:MOUNT", "Mount the cluster as a folder of this machine."),
-        Row("append", "files.upload:APPEND", "Append to a stored file without sending its old bytes again."),
+        Row("append", "files.upload:APPEND", "Append to a stored file. Readers see all of the new bytes or none."),
         Row("head", "files.ends:HEAD", "Print the first lines of files."),
         Row("tail", "files.ends:TAIL", "Print the last lines of files, or follow a file as it grows."),
         Row("stat", "files.namespace:STAT", "Show a file's size, digest, properties, chunks and copies."),

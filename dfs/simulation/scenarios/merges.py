@@ -11,6 +11,7 @@ from dfs.client.api import Client
 from dfs.metaserver.tables.merges import MIN_PIECES
 from dfs.protocol.messages import ExtentPage, ListExtents
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.simulation.scenarios import rebuilding
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending
 
 LINE = 50  # bytes
@@ -124,6 +125,17 @@ async def unreadable(env: Environment) -> None:
     check(await pieces(files, "log") == MIN_PIECES + 1, "pieces that cannot be read were replaced")
 
 
+async def rebuilt_log(env: Environment) -> None:
+    """A log that was merged comes back after all metadata is lost."""
+    env.durability.stop()
+    await append(env, await env.client.enter(), "log", 2 * MIN_PIECES + 2)
+    await env.sleep(10.0)
+    rebuilding.lose_metadata(env, moved=False)
+    await env.leader()
+    await rebuilding.rebuilt(env, [])
+    await rebuilding.check_stored(env, env.cluster.client())
+
+
 SCENARIOS = (
     Scenario("S59", "a merge is not noticed", unnoticed, ClusterSettings(keep_deleted=10.0)),
     Scenario("S59", "appenders merge at once", racing),
@@ -131,4 +143,5 @@ SCENARIOS = (
     Scenario("S59", "a log is replaced during a merge", partial(rotated, True)),
     Scenario("S59", "the power is cut during a merge", power_cuts),
     Scenario("S59", "pieces cannot be read for a merge", unreadable),
+    Scenario("S59", "a merged log is rebuilt", rebuilt_log, heals=False),
 )

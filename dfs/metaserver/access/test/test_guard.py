@@ -229,6 +229,20 @@ class GuardTests(SynchronousTestCase):
         (chunk,) = self.do(ann.chunks(self.report))
         self.assertIsNotNone(chunk.grant)
 
+    def test_merges(self):
+        """A writer who may read merges a log.  One who may not appends all the same, and learns nothing of the file."""
+        ann, bob = self.user("reports/:read,write"), self.user("reports/:write", name="bob")
+        for _ in range(9):
+            self.do(bob.upload(b"content", "reports/a", append=True))
+        self.assertEqual(self.do(self.ask(bob.login, m.PlanMerge("reports/a"))), m.Done())
+        self.denied(self.ask(ann.login, m.PlanMerge("secret/b")))
+
+        self.do(ann.upload(b"content", "reports/a", append=True))
+        listing = m.ListExtents(self.do(ann.stat("reports/a")).file_id, 0, 99)
+        self.assertEqual([each.length for each in self.do(self.ask(ann.login, listing)).extents], [70, 7])
+        self.assertEqual(self.read(ann, "reports/a"), 11 * b"content")
+        self.denied(self.ask(bob.login, listing))
+
     def test_listings(self):
         """Pages, folders, usage and open uploads show only what one may list, also by followers."""
         for name in ("a", "reports/x/1", "secret/open/1", "secret/open/2", "secret/z", "z/1"):
