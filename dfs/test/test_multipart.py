@@ -10,6 +10,7 @@ from dfs.client import Properties, Source
 from dfs.client.parts import multipart
 from dfs.kv.interfaces import prefix_end
 from dfs.metaserver.apply.files import extents
+from dfs.metaserver.tables import merges
 from dfs.metaserver.tables.multipart import next_recipe
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed, UploadGone
 from dfs.protocol.messages import Done, ExpiryRule, OpenRange, PartRange
@@ -135,6 +136,7 @@ class MultipartTests(SynchronousTestCase):
     @on_cluster
     async def test_many_rows(self, fs):
         """More sources and rows than one entry takes are composed all the same."""
+        self.patch(merges, "MIN_PIECES", 100)  # or the appends would merge the rows
         await fs.upload(b"abc", "a", properties=Properties(mode=0o600))
         await fs.compose(["a"] * 9, "b")
         await fs.copy(Source("b", offset=1, length=25), "c")
