@@ -29,6 +29,7 @@ nav:
       - s3.md
       - console.md
       - files.md
+      - data.md
       - mount.md
       - events.md
       - redundancy.md

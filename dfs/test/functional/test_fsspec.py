@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from dfs.manual import pages
+from dfs.mount.test.functional.mounts import MountCase
 from dfs.test.functional.cluster import TIMEOUT
 from dfs.test.functional.served import ServeCase
 
@@ -139,6 +141,40 @@ for call, name in ((reader.ls, "t/parts"), (reader.exists, "log"), (lambda name:
 print(fs.find("t"))
 """
 
+COLUMN = """
+import os, re, subprocess, sys
+from collections import Counter
+import fsspec, pyarrow.parquet
+
+def received(process):  # bytes, by the address of each of its sockets
+    sockets = subprocess.check_output(["ss", "--tcp", "--info", "--processes", "--numeric", "--oneline"], text=True)
+    found = re.findall(rf"(\\S+ +\\S+) +users:.*pid={process},.*bytes_received:(\\d+)", sockets)
+    return Counter({" ".join(ends.split()): int(count) for ends, count in found})
+
+numbers = pyarrow.array(memoryview(os.urandom(4_000_000)).cast("q").tolist())
+table = pyarrow.table({name: numbers for name in "abcde"})
+fs = fsspec.filesystem("dfs")
+options = {"row_group_size": len(numbers) // 4, "use_dictionary": False, "compression": "none"}
+pyarrow.parquet.write_table(table, "table", filesystem=fs, **options)
+
+for process, path, system in ((os.getpid(), "table", fs), (sys.argv[2], f"{sys.argv[1]}/table", None)):
+    before = received(process)
+    assert pyarrow.parquet.read_table(path, columns=["c"], filesystem=system).equals(table.select(["c"]))
+    print((received(process) - before).total() / numbers.nbytes)
+"""
+
+
+class ColumnTests(MountCase):
+    def serve_new(self, *arguments, **settings):
+        """Start servers that send every byte through a socket, where it can be counted."""
+        return super().serve_new(*arguments, DFS_SHORT_CIRCUIT="off", **settings)
+
+    def test_one_column(self) -> None:
+        """One column of a Parquet file costs at most 1.3 times its bytes, by ``dfs://`` and on the mount."""
+        folder, process = self.mount_process("mounted")
+        costs = [float(line) for line in self.python(COLUMN, str(folder), str(process)).split()]
+        self.assertEqual([1 <= cost <= 1.3 for cost in costs], [True, True], costs)
+
 
 class FsspecTests(ServeCase):
     def test_fsspec(self) -> None:
@@ -146,6 +182,11 @@ class FsspecTests(ServeCase):
         self.serve_new(3)
         found = self.python(PROGRAM, self.dfs("user", "add", "anna", "--allow", "t/:read").strip())
         self.assertEqual(found, "['t/a.csv.gz', 't/a.parquet', 't/b.parquet', 't/parts/part-0.parquet']\n")
+
+        example = pages.section((ROOT / "doc" / "data.md").read_text("utf-8"), "by-fsspec").split("```")[1]
+        Path(self.folder, "table.csv").write_text("day\n1\n")
+        self.python(example.removeprefix("python"))
+
         tests = ROOT / "dfs" / "fsspec" / "test" / "abstract.py"
         done = subprocess.run(
             [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp", "local", str(tests)],

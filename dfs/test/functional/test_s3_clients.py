@@ -23,12 +23,13 @@ KEYS = ("app-key", "app-secret")
 
 
 def recipes():
-    """Yield the client, the language and the text of each recipe in doc/s3.md."""
-    clients = pages.section((ROOT / "doc" / "s3.md").read_text("utf-8"), "clients")
-    for heading in pages.headings(clients)[1:]:
-        name = pages.anchor(heading.title)
-        for language, text in RECIPE.findall(pages.section(clients, name)):
-            yield name, language, text
+    """Yield the client, the language and the text of each recipe for S3 in the manual."""
+    for page, section in (("s3.md", "clients"), ("data.md", "through-s3")):
+        clients = pages.section((ROOT / "doc" / page).read_text("utf-8"), section)
+        for heading in pages.headings(clients)[1:]:
+            name = pages.anchor(heading.title)
+            for language, text in RECIPE.findall(pages.section(clients, name)):
+                yield name, language, text
 
 
 class ClientTests(SynchronousTestCase):
