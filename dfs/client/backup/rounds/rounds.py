@@ -228,6 +228,8 @@ class Round:
             moved = census.Census(map(census.slot, self._moved))
             has_deleted = self._later is not None or not self.is_mass_delete
             kept = found if has_deleted else found | (census.decode(state.census) - moved)
+            if self.lack_of_room:  # the new files may never arrive
+                kept = kept & census.decode(state.census)
             state = evolve(state, census=census.encode(kept), census_at=0)
             return evolve(state, is_holding=True, peak=peak[0], peak_ms=peak[1])
         if self._later is not None:

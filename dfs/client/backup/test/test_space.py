@@ -138,3 +138,7 @@ class FullTests(SpaceCase):
         self.assertEqual(found.held_at, found.round)
         self.mirror("test /mnt/usb/backup", 1)
         self.assertIn("no single moment", self.errors.getvalue())
+
+        self.delete("4")  # so the copy has never lacked it
+        self.round(1)
+        self.assertTrue(self.mirror("test /mnt/usb/backup")["passed"])
