@@ -106,5 +106,8 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
     if (test := found.details.test) and test.wrong:
         return f"a test of the mirror {name} has found missing or damaged files at its target"
     if mirror.report.refused:
-        return f"the mirror {name} cannot copy or delete some files; `dfs mirror check` names them"
+        return (
+            f"the mirror {name} cannot copy or delete some files; `dfs mirror check {name}` names them, "
+            "and the mirror's log says why (for the service: `sudo journalctl -u dfs`)"
+        )
     return ""
