@@ -31,6 +31,7 @@ nav:
       - files.md
       - data.md
       - mount.md
+      - drive.md
       - events.md
       - redundancy.md
       - history.md

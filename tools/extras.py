@@ -88,6 +88,18 @@ def install_packages() -> None:
                     could_not(packages)
 
 
+def install_samba() -> None:
+    """Install Samba for root, who alone can run its test.  That starts its own smbd, so Debian's are turned off."""
+    if os.geteuid() != 0 or (shutil.which("smbd") and shutil.which("smbclient")):
+        return
+    say("installing samba")
+    was_installed = shutil.which("smbd")
+    if not apt_install("samba", "samba-vfs-modules", "smbclient"):
+        could_not("Samba")
+    elif not was_installed and shutil.which("systemctl"):
+        run(["systemctl", "disable", "--now", "smbd", "nmbd", "samba-ad-dc"], APT_TIMEOUT)
+
+
 def unpack_proxies() -> None:
     """Unpack Debian's proxies, and the libraries that they lack.  To install them would start their services."""
     missing = [name for name in ("nginx", "caddy", "haproxy") if not shutil.which(name)]
@@ -213,6 +225,7 @@ def main() -> None:
     LOG.parent.mkdir(exist_ok=True)
     if options.system:
         install_packages()
+        install_samba()
         unpack_proxies()
     with ThreadPoolExecutor(1) as beside:
         system = beside.submit(install_engine if options.system else lambda: None)

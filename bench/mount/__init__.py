@@ -1,4 +1,6 @@
-"""Tests of the FUSE mount: under real ``programs``, under file system test ``suites`` and on an ``old_kernel``."""
+"""Tests of the FUSE mount: under real ``programs``, under file system test ``suites`` and on an ``old_kernel``.
+``samba`` measures the network drive.
+"""
 
 from __future__ import annotations
 
