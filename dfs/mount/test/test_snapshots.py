@@ -85,6 +85,16 @@ class SnapshotTests(SynchronousTestCase):
             self.assertIn(".snapshot", self.names("box"))
             self.do(self.fs.delete(name))
 
+    def test_rights(self):
+        """A snapshot shows a user only the names that the user may list, and only the bytes that the user may read."""
+        self.cluster.login = self.do(self.fs.users.add("ann", ["box/sub/:list"]))
+        self.fs = self.do(self.cluster.client().enter())
+        self.mount()
+        self.refused(errno.EACCES, self.find, "box/.snapshot/monday/b")
+        self.mount("box/sub/")
+        self.assertEqual(self.names(".snapshot/monday"), ["a"])
+        self.refused(errno.EACCES, self.read, ".snapshot/monday/a")
+
     def test_serials(self):
         """An unchanged file has another inode number in a snapshot, and the present one keeps its own."""
         old = self.find("box/.snapshot/monday/b")
