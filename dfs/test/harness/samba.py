@@ -85,10 +85,11 @@ class Drive:
         require(mount.process.poll() is None, mount.errors)
         return mount
 
-    def stop_mount(self, mount: Process) -> int:
-        """Stop the mount as its unit does.  Returns its exit code."""
+    def stop_mount(self, mount: Process) -> None:
+        """Stop the mount as its unit does.  Another test's namespace may keep its process alive."""
         self._run(*self._unit_command("ExecStop"))
-        return mount.stop()
+        mount.process.terminate()
+        self._cluster.until(lambda: not os.path.ismount(self.folder.parent), "the unmount")
 
     def _start_samba(self) -> None:
         settings = {

@@ -39,7 +39,7 @@ class DriveTests(MountCase):
         self.fetch_previous_version()
         self.drive.run(*(self.put(f"letters/a.docx:{name}", data) for name, data in STREAMS.items()))
 
-        self.assertEqual(self.drive.stop_mount(mount), 0)
+        self.drive.stop_mount(mount)
         self.assertIn(b"NT_STATUS_BAD_NETWORK_NAME", self.drive.attempt(self.put("lost", b"lost")).stdout)
         self.assertEqual(os.listdir(self.drive.folder.parent), [])
 
