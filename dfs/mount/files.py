@@ -283,7 +283,7 @@ class Files:
             file.is_appended &= offset is None
             offset = copy.size if offset is None else offset
             await self._prepare(file, offset)
-            await self._limit_ranges(file, offset)
+            await self._limit_ranges(file)
             await copy.write(offset, data)
             self._modified(file, thread)
 
@@ -360,13 +360,13 @@ class Files:
         if offset < file.stored and (file.stored <= MAX_UNSHARED or file.inode.is_removed):
             await self._fetch(self._client, file, 0, file.stored)
 
-    async def _limit_ranges(self, file: OpenFile, offset: int) -> None:
-        """Before a write at ``offset``, give up an unchanged range near it if there are too many."""
+    async def _limit_ranges(self, file: OpenFile) -> None:
+        """Give up the shortest unchanged range if there are too many.  Each write can add one."""
         copy = self._copy(file)
         if len(copy.stored) >= MAX_RANGES:
-            neighbour = copy.shorter_neighbour(offset)
-            await self._fetch(self._client, file, neighbour.start, neighbour.end)
-            copy.unshare(neighbour.start, neighbour.end)
+            shortest = min(copy.stored, key=lambda each: each.end - each.start)
+            await self._fetch(self._client, file, shortest.start, shortest.end)
+            copy.unshare(shortest.start, shortest.end)
 
     async def _fetch_all(self, client: Client, file: OpenFile) -> None:
         await self._fetch(client, file, 0, self._copy(file).size)

@@ -122,11 +122,6 @@ class LocalCopy:
         end = self.size if end is None else end
         return [each.cut(start, end) for each in self.stored[self._overlap(start, end)] if each.is_missing]
 
-    def shorter_neighbour(self, offset: int) -> StoredRange:
-        """The shorter one of the two stored ranges around ``offset``.  There must be one."""
-        index = self._overlap(offset, offset).start
-        return min(self.stored[max(0, index - 1) : index + 1], key=lambda each: each.end - each.start)
-
     async def read(self, offset: int, length: int) -> bytes:
         """Read a range of the copy.  None of it may be missing."""
         if offset >= self.size:
@@ -212,7 +207,8 @@ class LocalCopy:
         self.size = size
         if is_edit:
             self._replace(start, end, [])
-        if (is_edit or is_longer) if self.has_list else (is_edit and self._is_partial):
+        begins_list = is_edit and self._is_partial
+        if begins_list or (self.has_list and is_longer):
             await self._note(start, min(end, size))
 
     async def _note(self, start: int, end: int) -> None:

@@ -171,6 +171,16 @@ class EditTests(SynchronousTestCase):
         await mount.files.release(handle)
 
     @on_cluster
+    async def test_many_ranges(self, fs):
+        """Beyond the bound on ranges, a write fetches the shortest gap, however far away that is."""
+        self.patch(files, "MAX_RANGES", 4)
+        mount, handle = await self.opened(fs)
+        for offset in (10, 20, 30, 50_000, 70_000):
+            await mount.write(handle, offset, b"x")
+        self.assertEqual([each.start for each in handle.file.copy.missing()], [0, 31, 50_001, 70_001])
+        await mount.files.release(handle)
+
+    @on_cluster
     async def test_killed_mount(self, fs):
         """Until the store the cluster has the old file.  The local copy and its list give the new one."""
         mount, handle = await self.opened(fs)
