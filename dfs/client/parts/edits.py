@@ -171,7 +171,7 @@ class Editor:
 
     async def _plan(self, edit: Edit) -> list[Piece]:
         files = {each.file.file_id: each.file for each in edit.shared}
-        extents = {file_id: await self._extents(file) for file_id, file in files.items()}
+        extents: dict[int, list[Extent]] = {file_id: await self._extents(file) for file_id, file in files.items()}
         planning = partial(plan, edit.shared, edit.size, edit.version, extents)
         if len(edit.shared) + sum(map(len, extents.values())) <= MAX_INLINE_PIECES:
             return planning()
