@@ -117,6 +117,7 @@ class ServiceTests(ServiceCase):
         self.delete("gone", "x//y")
         self.world.run(5.0)
         self.do(self.fs.mirrors.add("m", "a", user="reader"))
+        self.do(self.fs.mirrors.accept("m", plain=True, no_history=True))
         self.run_once()
         before = set(self.service.objects())
 
