@@ -17,6 +17,7 @@ from dfs.client.errors import DFSError, FileExists, FileGone, FileNotFound, Prec
 from dfs.client.parts.edits import Edit, Shared
 from dfs.client.small.transfer import HeldSource
 from dfs.client.upload.sources import ChunkBody, IReceivingSource
+from dfs.metaserver.tables import merges
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.concurrency import pause
@@ -119,7 +120,13 @@ class Changes:
         await self._change(name, f"replace {new.stamp} {options}", upload, condition, lambda _: new)
 
     async def append(self, files: Client, dice: Dice, name: str) -> None:
-        new = Version(next(self._stamps), dice.content(8) + _content(dice))
+        """Append once, or in half of the cases so many lines that one of them merges the others."""
+        await self._append(files, name, dice.content(8) + _content(dice))
+        for _ in range(dice.pick([0, merges.MIN_PIECES + 1])):
+            await self._append(files, name, dice.content(8))
+
+    async def _append(self, files: Client, name: str, content: bytes) -> None:
+        new = Version(next(self._stamps), content)
 
         def grow(state: State) -> State:
             return new if state is None else evolve(state, content=state.content + new.content)
