@@ -9,7 +9,7 @@ An object that was copied from a file has the metadata EXTRA, its *record*.  Tha
 the file's digest and properties; no clocks are compared, because those of two sites differ.  It also holds all the
 properties, because services drop, add and rewrite headers, and several have no tags.  And it holds the file's identity
 (identity.py).  The usual headers are sent too, for other S3 clients.  If a service refuses them, the upload is tried in
-the other FORMS.
+the other FORMS, and at last without the file's extended attributes.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from dfs.client.s3_formats.s3_metadata import GUESS_TYPE, KEPT, META, etag_of, p
 from dfs.client.sync.compare import Entry
 from dfs.client.sync.identity import Identity, if_it_fits, likely_upload_ms
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import CHECKSUM, ETAG, LINK, S3_TIME, TAG, Properties, check_properties
+from dfs.protocol.values import CHECKSUM, ETAG, LINK, S3_TIME, TAG, XATTRS, Properties, check_properties
 
 RECEIPT = "dfs.receipt"
 REPAIRED = "dfs.repaired"
@@ -63,12 +63,14 @@ class Form:
     :ivar shows_tags: the tags are also sent as tags.
     :ivar is_packed: the record is compressed, and no other header says anything about the file.
     :ivar has_identity: the record has the file's identity.
+    :ivar omits_xattrs: the record lacks the file's extended attributes, and says so.  Its stamp still covers them.
     """
 
     holds: tuple[str, ...] = ("headers", "tags", "metadata")
     shows_tags: bool = True
     is_packed: bool = False
     has_identity: bool = True
+    omits_xattrs: bool = False
 
 
 FORMS = (
@@ -82,6 +84,21 @@ FORMS = (
     Form(("headers",), has_identity=False),
 )
 """In the order in which they are tried."""
+
+
+def forms_for(info: FileInfo) -> list[Form]:
+    """The forms to try for a file.  Its bytes matter more than its extended attributes, which can take 4 KiB."""
+    shorter = [evolve(each, omits_xattrs=True) for each in FORMS] if properties_of(info).get(XATTRS) else []
+    return [*FORMS, *shorter]
+
+
+def omits_xattrs(headers: Mapping[str, str]) -> bool:
+    """Whether an object was stored without the extended attributes of its file."""
+    return _sound_record(headers).get("omits") == XATTRS
+
+
+def xattrs_warning(name: str) -> str:
+    return f"the copy of {name} lacks its extended attributes, because the service does not take so much metadata"
 
 
 def essence(properties: Properties) -> tuple[str, int, list[tuple[str, str]]]:
@@ -210,6 +227,9 @@ def to_headers(info: FileInfo, md5: str = IN_PARTS, form: Form = FORMS[0]) -> di
     # The record holds in full what the file has none of.  Forms that differ only in that give equal headers.
     lacks = {"tags": not metadata.tags_of(properties), "metadata": not _plain_metadata(properties)}
     record["holds"] = " ".join(each for each in FORMS[0].holds if each in form.holds or lacks.get(each))
+    if form.omits_xattrs:
+        del record[OWN + XATTRS]
+        record["omits"] = XATTRS
     if form.has_identity:
         record |= _identity_fields(Identity.of(info))
     record["sum"] = _sum(record)

@@ -113,7 +113,7 @@ class Sender:
             return await request(Headers=body.encrypted.headers)
         service = self.bucket.service
         refusals: list[tuple[dict[str, str], DFSError]] = []
-        for form in objects.FORMS:
+        for form in objects.forms_for(body.file.info):
             headers = objects.to_headers(body.file.info, md5, form)
             is_tried = any(headers == each for each, _ in refusals)
             if is_tried or (service.refuses_tags and objects.TAGGING in headers):
@@ -125,6 +125,9 @@ class Sender:
             except (Refused, Unsupported) as error:
                 refusals.append((headers, error))
                 continue
+
+            if form.omits_xattrs:
+                service.warn(objects.xattrs_warning(body.file.info.name))
 
             # The next files need not be sent twice, if nothing but the tags was in the way.
             for refused, reason in refusals:

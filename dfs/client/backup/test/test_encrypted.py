@@ -22,6 +22,7 @@ from dfs.client.sync.test.test_line import PART, PARTS, LineCase, content
 from dfs.client.sync.test.test_services import FILES, TARGET, ServiceCase
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey
+from dfs.protocol.values import XATTRS
 from dfs.test.marks import slow
 
 
@@ -67,6 +68,14 @@ class EncryptedCase(ServiceCase):
 
 class StrictServiceTests(EncryptedCase):
     PROFILE = ALL_LIMITS
+
+    def test_long_xattrs(self):
+        """The extended attributes of a file or folder come back, although the service takes little metadata."""
+        long = {XATTRS: "1." + Random(0).randbytes(2700).hex()}
+        self.store({"long": (b"x", long), "folder/": (b"", long)})
+        self.run_once()
+        self.restore()
+        self.assertEqual(self.files("b/"), self.files("a/"))
 
     @slow
     def test_round_trip(self):

@@ -23,7 +23,7 @@ from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions
 from dfs.client.sync.test import services
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, StandIn, Stored
-from dfs.protocol.values import MAX_OWN, TAG, Properties
+from dfs.protocol.values import MAX_OWN, TAG, XATTRS, Properties
 from dfs.runtime.errors import CommandFailed
 from dfs.test.marks import slow
 
@@ -216,6 +216,20 @@ class ProfileTests(ServiceCase):
         self.attempt(f"run m {TARGET} --once")
         self.assertEqual(self.status().refused, 1)
         self.assertEqual(self.service.objects().keys(), {"p/kept", "p/old", "p/gone", f"p/{STATE}"})
+
+    def test_long_xattrs(self):
+        """Extended attributes that do not fit are left out, and the file is not.  Each command says so."""
+        long = {XATTRS: "1." + Random(0).randbytes(2700).hex(), "who": "me"}
+        self.store({"long": (b"x", long), "parts": (bytes(PART + 1), long), "short": (b"y", {XATTRS: "1.AAAA"})})
+        self.serve(AMAZON)
+        for words in (f"run m {TARGET} --once", f"check m {TARGET}", f"restore {TARGET} dfs:back"):
+            before = len(self.errors.getvalue())
+            self.mirror(words)
+            named = re.findall(r"/(\w+) lacks its extended attributes", self.errors.getvalue()[before:])
+            self.assertEqual(sorted(named), ["long", "parts"], words)
+
+        self.store({"long": (b"x", {"who": "me"}), "parts": (bytes(PART + 1), {"who": "me"})})
+        self.assertEqual(self.files("back/"), self.files("a/"))
 
     def test_writes_are_spaced(self):
         """No key is written twice within the gap, not even by two processes."""
