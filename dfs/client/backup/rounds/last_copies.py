@@ -76,7 +76,9 @@ class LastCopies:
     def _hold(self, change: Change) -> None:
         self.held += 1
         self.holds_a_copy |= change.action == "copy"
-        if change.path in self.awaited:
+        if change.path in self.awaited and self.gap_until:
+            reason = "it was overwritten or made anew, perhaps after it was deleted with most of its folder"
+        elif change.path in self.awaited:
             reason = "it was deleted with most of its folder, and another file has its name"
         else:
             self.held_as_lost += 1
