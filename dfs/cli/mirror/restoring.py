@@ -42,6 +42,7 @@ from dfs.client.backup.restore import folder as recover
 from dfs.client.backup.restore.all_buckets import restore_all
 from dfs.client.backup.restore.local import restore_locally
 from dfs.client.backup.restore.lost_files import restore_lost
+from dfs.client.backup.restore.named import for_copy
 from dfs.client.backup.restore.times import copy_times
 from dfs.client.errors import FileExists
 from dfs.client.many_files.many import Ended
@@ -106,7 +107,7 @@ async def promote(client: Client, options: argparse.Namespace, settings: Setting
 
 async def restore(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     printer = _RestorePrinter(options.json, bar)
-    setup, options.target = await setup_of(options, settings, runtime, printer).for_copy(options.target)
+    setup, options.target = await for_copy(setup_of(options, settings, runtime, printer), options.target)
     if options.lost:
         return await _restore_lost(options, setup, printer)
     if options.all:
@@ -173,7 +174,7 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
 
 async def times(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     setup = setup_of(options, settings, runtime, Printer(options.json, bar))
-    setup, address = await setup.for_copy(options.target)
+    setup, address = await for_copy(setup, options.target)
     found = await copy_times(setup, address, options.every, _key(options))
     if options.json:
         for each in found:

@@ -18,6 +18,7 @@ from dfs.client.backup.restore.all_buckets import Ready, restore_all
 from dfs.client.backup.restore.folder import restore
 from dfs.client.backup.restore.local import restore_locally
 from dfs.client.backup.restore.lost_files import restore_lost
+from dfs.client.backup.restore.named import for_copy
 from dfs.client.backup.restore.times import copy_times
 from dfs.client.backup.restore.trial import try_restore
 from dfs.client.base import BaseClient, ClientOptions, find_meta, make_context
@@ -169,7 +170,7 @@ async def restore_mirror(
     with as_dfs_errors():
         if rights is not None and not callable(rights):
             raise UsageError("rights is a function that approves them", "`lambda names: True` approves all")
-        setup, copy = await _reading_setup(context, copy, login, transfer, recorder).for_copy(copy)
+        setup, copy = await for_copy(_reading_setup(context, copy, login, transfer, recorder), copy)
         parsed = _parsed(key)
         folders = [under(each) for each in ([first] if isinstance(first, str) else first)]
         return await restore_all(setup, copy, parsed, force, at, approve if rights else None, old_keys, folders, ready)
@@ -186,7 +187,7 @@ async def restore_folder(
     **options: Any,
 ) -> RestoreResult:
     with as_dfs_errors():
-        setup, copy = await _reading_setup(context, copy, login, transfer, recorder).for_copy(copy)
+        setup, copy = await for_copy(_reading_setup(context, copy, login, transfer, recorder), copy)
         if is_directory(folder):
             force, at = options["force"], options["at"]
             done = await restore_locally(setup, copy, context.disk, folder, force, at, _parsed(key))
@@ -205,7 +206,7 @@ async def restore_lost_files(
     **options: Any,
 ) -> LostResult:
     with as_dfs_errors():
-        setup, copy = await _reading_setup(context, copy, login, transfer, recorder).for_copy(copy)
+        setup, copy = await for_copy(_reading_setup(context, copy, login, transfer, recorder), copy)
         return await restore_lost(setup, copy, key=_parsed(key), **options)
 
 
@@ -220,5 +221,5 @@ async def mirror_times(
     context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, every: bool, key: str
 ) -> list[CopyTime]:
     with as_dfs_errors():
-        setup, copy = await _reading_setup(context, copy, login, transfer, MirrorRecorder()).for_copy(copy)
+        setup, copy = await for_copy(_reading_setup(context, copy, login, transfer, MirrorRecorder()), copy)
         return await copy_times(setup, copy, every, _parsed(key))

@@ -77,16 +77,6 @@ class Setup:
             opened = await client.mirrors.open_target(name)
         return self.with_stored(opened.target, opened.secrets), opened.target.address
 
-    async def for_copy(self, address: str) -> tuple[Setup, str]:
-        """The setup and the address for a command that reads a copy.  The address may begin with the name of a mirror,
-        which stands for its stored target.  Raises DFSError.
-        """
-        if not names_mirror(address):
-            return self, address
-        name, slash, path = address.partition("/")
-        setup, target = await self.for_target(name, "")
-        return setup, under(target) + path if slash else target
-
     def reported(self, title: str) -> str:
         """A target's title as the mirror reports it: with the flags by which a restore reaches it."""
         endpoint = re.sub("(?<=//)[^/]*@", "", self.transfer.endpoint_url or "")  # without a password

@@ -12,9 +12,10 @@ from collections import Counter
 from dfs.client.backup.options import Setup
 from dfs.client.backup.restore.dating import Dating, unfinished_round
 from dfs.client.backup.restore.folder import Inventory
+from dfs.client.backup.restore.named import check_writer, for_copy
 from dfs.client.backup.source import exact_settings
 from dfs.client.backup.target import census
-from dfs.client.backup.target.catalog import Catalog, owner_of, path_of, title_of
+from dfs.client.backup.target.catalog import Catalog, path_of, title_of
 from dfs.client.backup.target.keys import load_with
 from dfs.client.backup.target.locations import BucketLocation, Location, open_location
 from dfs.client.backup.target.sample import Sample, length_to_read
@@ -37,16 +38,12 @@ async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialRe
 
     :param copy: the address of a copy, or the name of its mirror.
     """
-    setup, address = await setup.for_copy(copy)
+    setup, address = await for_copy(setup, copy)
     async with open_location(setup, address) as opened:
         top, state = await load_with(opened, key, None, lambda location: location.load())
         if state is None:
             raise FileNotFound(f"no mirror has written to {top.title}", "give the target of the mirror")
-        name = copy.partition("/")[0]
-        if setup.stored is not None and state.name != name and owner_of(state) != setup.stored.former_owner:
-            hint = f"plug the disk of {name} in, or test this one by its address"
-            message = f"{top.title} holds the backup of the mirror {state.name}, not that of {name}"
-            raise Unavailable(message, hint if setup.stored.is_folder else "test it by its address")
+        check_writer(top, copy.partition("/")[0], state)
         return await _Trial(setup).run(top, state, key)
 
 

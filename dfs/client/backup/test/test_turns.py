@@ -61,6 +61,25 @@ class TurnsCase(UsbCase):
 
 
 class TurnsTests(TurnsCase):
+    def test_named_after_split(self):
+        """A mirror that has split off does not take the disk of the one that it came from for its own."""
+        self.add()
+        self.share_with_second()
+        self.put("new")
+        self.mirror("run usb --once")
+        self.socket.plug_in(self.disk)
+        self.refusal(Unavailable, "run usb --once")
+        self.mirror("run usb-2 --once")
+        self.socket.plug_in(self.second)
+        self.assertIn("holds the backup of the mirror usb,", self.refusal(Unavailable, "test usb-2"))
+
+    def test_named_after_removal(self):
+        """The disk of a removed mirror is read only by its address."""
+        self.add()
+        self.add_second()
+        self.mirror("remove usb-2")
+        self.assertIn("holds the backup of the mirror usb-2", self.refusal(Unavailable, "times usb"))
+
     def test_own_record(self):
         """A second disk gets the keys and settings of the first.  Each then loses all that was deleted meanwhile."""
         self.put("x", folder="camera/")
@@ -87,7 +106,8 @@ class TurnsTests(TurnsCase):
             self.patch(self.second, name, lambda *_: self.fail("the other disk was touched"))
         for words in ("run usb --once", "check usb", "prune usb --yes"):
             self.assertIn("has the disk of the mirror usb-2", self.refusal(Unavailable, words))
-        self.assertIn("holds the backup of the mirror usb-2", self.refusal(Unavailable, "test usb"))
+        for words in ("test usb", "times usb", "times usb/a", "restore usb --all", "restore usb/a dfs:found"):
+            self.assertIn("holds the backup of the mirror usb-2", self.refusal(Unavailable, words))
         self.assertTrue(self.mirror("test usb-2")["passed"])
         self.assertEqual((self.listed()["usb"].disk, self.listed()["usb"].problem), ("absent", ""))
 
