@@ -23,7 +23,7 @@ from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.messages import MergePlan, MultipartUpload, PlanMerge
 from dfs.protocol.messages.merges import MERGED_PART
 from dfs.protocol.redundancy import follows_policy
-from dfs.protocol.values import Merge
+from dfs.protocol.values import CHUNK_SIZE, Merge
 from dfs.runtime.flow_switch import FlowSwitch
 
 _log = Logger()
@@ -94,7 +94,7 @@ class Merges:
             source = await _source(file, plan.start)
             copies = None if follows_policy(info.replication, info.spec) else info.replication
             upload = await multipart.begin(info.name, None, copies)
-            await multipart.upload_part(upload, MERGED_PART, source)
+            await multipart.upload_part(upload, MERGED_PART, source, chunk_size=CHUNK_SIZE)
         except DFSError as error:
             _log.info("the pieces of {name!r} are not merged now: {error}", name=info.name, error=error)
             if not isinstance(error, FileGone):  # another writer was first, which says nothing of the next try

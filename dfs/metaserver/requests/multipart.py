@@ -4,6 +4,7 @@ come by an ordinary upload.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -21,7 +22,7 @@ from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.messages.recipes import RECIPE_ROWS
 from dfs.protocol.messages.rights import GET
 from dfs.protocol.rights.evaluation import Principal
-from dfs.protocol.values import FileId
+from dfs.protocol.values import CHUNK_SIZE, FileId, NodeState
 
 Answer = TypeVar("Answer")
 
@@ -72,7 +73,11 @@ class MultipartRequests:
         """Plan a merge, if all members can apply one, and the writer may read the file."""
         if not self._leading().feature_level.has(LEVEL_10) or not user.allows(GET, request.name):
             return m.Done()
-        return await self._database.read(merges.plan, request.name)
+        if not isinstance(await self._database.read(merges.plan, request.name), m.MergePlan):
+            return m.Done()  # as for most appends, without a look at each disk
+
+        leader = self._leading()
+        return await self._database.read(merges.possible_plan, request.name, _writable(leader), leader.states())
 
     async def list_recipes(self, request: m.ListRecipes) -> m.RecipePage:
         self._leading()
@@ -88,6 +93,13 @@ class MultipartRequests:
         leader = self._leading()
         await full_disks.check_members(leader)
         return await self._database.propose(filled(command, request, wall_ms=self._services.wall_ms()), answer)
+
+
+def _writable(leader: Leader) -> list[int]:
+    """The number of disks on each machine that take uploads now."""
+    views = [view for view in leader.views() if view.state is NodeState.ALIVE and view.free_for_uploads >= CHUNK_SIZE]
+    entries = (leader.services.roster.entry(view.number) for view in views)
+    return list(Counter(entry.record.machine for entry in entries if entry is not None).values())
 
 
 def _recipes_of_list(store: IKeyValueStore, extents: int, first_row: int) -> m.RecipePage:

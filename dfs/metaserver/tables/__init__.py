@@ -12,6 +12,7 @@
     expiry        reading rules of expiry; which files are too old
     multipart     reading multipart uploads, parts and recipes
     merges        which pieces of a file its next append merges
+    survival      how many lost disks and machines stored bytes survive
     audit         reading the audit log of changes
     accounts      users and their keys in memory
     bucket_denials  the Deny statements of bucket policies in memory

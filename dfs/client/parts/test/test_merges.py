@@ -74,7 +74,7 @@ class CostTests(SynchronousTestCase):
         """An append whose merge is refused succeeds, leaves no upload open, and the next one does not try again."""
         tries = []
 
-        async def refuse(*arguments):
+        async def refuse(*arguments, **options):
             tries.append(arguments)
             raise QuotaExceeded("no room")
 
