@@ -19,6 +19,8 @@ from dfs.simulation.serve.owner import Owner
 SLACK = CHUNK_SIZE + (512 << 10)
 """Bytes that a drive may need beyond those of the pieces.  Healing uses none that lacks the space for a whole chunk."""
 
+HEALING_TIMEOUT = 60.0
+
 Pieces = Mapping[Drive, set[Piece]]
 
 
@@ -45,10 +47,25 @@ def _room_without_trash(drive: Drive, held: set[Piece], deleted: Mapping[int, St
     return drive.files.free + trash - watermarks_of(drive.capacity).healing
 
 
-async def check_redundancy(owner: Owner) -> None:
-    """Check that no present chunk lacks a piece for which a drive has space, or would have without the trash.  The
-    cluster must be at rest.  Raises AssertionError, DFSError.
+async def _await_healing(owner: Owner) -> None:
+    """Wait while status says that healing counts or copies, as just after a drive has returned.  A chunk for which it
+    has found no place is no reason to wait.  Raises AssertionError after HEALING_TIMEOUT.
     """
+    end = owner.world.clock.now + HEALING_TIMEOUT
+    while True:
+        health = await owner.health()
+        healing = health.healing if health else None
+        if healing and not healing.counting and healing.chunks <= healing.aside:
+            return
+        assert owner.world.clock.now < end, f"healing does not end: {healing}"
+        await owner.sleep(1.0)
+
+
+async def check_redundancy(owner: Owner) -> None:
+    """Let healing end, and check that no present chunk lacks a piece for which a drive has space, or would have without
+    the trash.  The cluster must have no problem left.  Raises AssertionError, DFSError.
+    """
+    await _await_healing(owner)
     async with owner.client() as client:
         policies = (await client.folders.coding()).policies
         present = {info.file_id async for info in client.list("")}

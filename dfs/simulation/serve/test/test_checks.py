@@ -6,6 +6,7 @@ from attrs import evolve
 
 from dfs.chunkserver.store.fork_evidence import SAVE_INTERVAL
 from dfs.client.upload.upload import Upload
+from dfs.metaserver.background import repair
 from dfs.metaserver.cluster.descent import Descent
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.database import Database
@@ -14,12 +15,14 @@ from dfs.serve.branches import Branch
 from dfs.serve.last_served import WRITE_INTERVAL, LastServed
 from dfs.serve.record import KEY_FILES
 from dfs.serve.recovery import recover
-from dfs.simulation.serve import decisions, images
+from dfs.simulation.serve import decisions, images, redundancy
 from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.holdings import RECOVERY_DRAFT, record_of
 from dfs.simulation.serve.hunt import SLOW_LENGTH
+from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
+from dfs.simulation.serve.redundancy import check_redundancy
 from dfs.simulation.serve.rest import Rest
 from dfs.simulation.serve.served import MAX_SWITCHES, ServedCheck
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
@@ -342,6 +345,31 @@ class RestTests(CheckCase):
 
         self.do(Rest(self.owner, Counter(), lambda: False).reach(other_branch=False, work=None))
         self.assertEqual(disk.problem, "")
+
+
+class RedundancyTests(CheckCase):
+    def with_returned_disk(self):
+        """Store a file while one of three disks is dead, and return once the copy to that disk is ordered."""
+        nas = self.machine(3)
+        nas.pull(THREE)
+        self.wait(2 * DEAD_AFTER)
+        self.store()
+        nas.mount(THREE)
+        while not self.do(self.owner.health()).healing.moving:
+            self.wait(0.05)
+
+    def test_copy_under_way(self):
+        """A copy that healing is making is no violation."""
+        self.with_returned_disk()
+        self.do(check_redundancy(self.owner))
+
+    def test_copy_that_never_arrives(self):
+        """Healing that does not end is one."""
+        self.patch(repair, "_order", lambda leader, copy: None)
+        self.patch(redundancy, "HEALING_TIMEOUT", DEAD_AFTER)
+        self.with_returned_disk()
+        with self.assertRaisesRegex(AssertionError, "healing does not end"):
+            self.do(check_redundancy(self.owner))
 
 
 class DecisionTests(CheckCase):
