@@ -544,6 +544,13 @@ class Owner:
         settings = Settings(state.key, state.addresses, addresses, False, True, CLIENT_TIMEOUT)
         await Rebuild(self._host.runtime, settings, lambda finding: None).run()
 
+    def has_unsettled_disk(self) -> bool:
+        """Whether a disk came back from the dead so lately that the leader keeps its surplus pieces.  One of those may
+        take the place to which another piece has to move.
+        """
+        leaderships = (member._leadership for machine in self.machines for member in machine.launcher.members())
+        return any(not view.settled for each in leaderships if each is not None for view in each.leader.views())
+
     async def await_inventories(self) -> None:
         """Skip the hours until each chunk server's next routine inventory, and wait for those."""
         self.world.note("the routine inventories fall due")

@@ -54,5 +54,7 @@ async def _await_promise(owner: Owner, disks: list[int], sites: int) -> SiteSurv
             service = files if sites >= VOTERS else 0
             if promised.files >= files and promised.without_pause >= service:
                 return promised
+        if owner.has_unsettled_disk():
+            end = owner.world.clock.now + REST_TIMEOUT
         assert owner.world.clock.now < end, f"the cluster does not spread over its sites: {promised}"
         await owner.sleep(POLL_INTERVAL)

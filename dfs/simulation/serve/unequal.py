@@ -85,12 +85,15 @@ async def add_small_machine(owner: Owner, disks: int, capacity: int) -> None:
     assert len(small_machines(after.layout)) == 1, "status does not know that a machine is small"
 
 
-async def _await_spreading(owner: Owner) -> None:
+async def await_spreading(owner: Owner) -> None:
     """Wait until status says that the files survive the loss of a machine.  Those that were stored while the disks of
-    one were away have all their copies, but must still spread.  Raises AssertionError after SPREAD_TIMEOUT.
+    one were away have all their copies, but must still spread.  Raises AssertionError SPREAD_TIMEOUT after all disks
+    have settled.
     """
     end = owner.world.clock.now + SPREAD_TIMEOUT
     while not ((health := await owner.health()) and health.survives and health.survives.files.machines):
+        if owner.has_unsettled_disk():
+            end = owner.world.clock.now + SPREAD_TIMEOUT
         assert owner.world.clock.now < end, "the files do not spread over the machines"
         await owner.sleep(3.0)
 
@@ -99,7 +102,7 @@ async def switch_each_off(owner: Owner) -> None:
     """Cut the power of each machine of a cluster at rest in turn.  The others must serve all files meanwhile, and take
     an upload.  Raises AssertionError, DFSError.
     """
-    await _await_spreading(owner)
+    await await_spreading(owner)
     for machine in owner.machines:
         other = next(each for each in owner.machines if each is not machine)
         async with owner.client(other) as client:

@@ -1,18 +1,20 @@
 """A machine with far less space, and `dfs serve --witness`."""
 
 from collections import Counter
+from functools import partial
 from random import Random
 
 from dfs.cli.admin.status import health_document, witness_lines
 from dfs.cli.serve import welcome
 from dfs.disk.watermarks import watermarks_of
+from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.disk_names import disk_of, is_witness, machine_of
 from dfs.serve import members
 from dfs.simulation.serve import unequal
 from dfs.simulation.serve.launcher import DEAD_AFTER
-from dfs.simulation.serve.redundancy import check_redundancy
+from dfs.simulation.serve.redundancy import check_redundancy, pieces_by_drive
 from dfs.simulation.serve.test.test_recovery import ServeCase
 from dfs.simulation.world.dice import Dice
 from dfs.test.marks import slow
@@ -66,6 +68,33 @@ class SmallMachineTests(UnequalCase):
 
         self.fill(small, SMALL)
         self.assertEqual(({machines for _, machines in self.schemes()}, self.health().problems), ({1}, ()))
+
+    @slow
+    def test_surplus_shard_takes_the_place(self):
+        """A shard was rebuilt on the second disk of a machine, and the first one is back.  The file spreads once that
+        disk has settled, and the surplus shard has gone."""
+        self.patch(unequal, "SPREAD_TIMEOUT", 2 * DEAD_AFTER)
+        large, small = self.machine(4), self.small_machine(2)
+        for machine in large, small:
+            machine.launcher.member_config = partial(MetaConfig, settle_after=4 * DEAD_AFTER)
+            machine.start()
+        first, second = small.data_paths
+        small.drives[second].files.fill(30 << 20)
+        self.wait(DEAD_AFTER)
+        self.write("files/coded", CODED)
+        file_id = self.ask(lambda client: client.stat("files/coded")).file_id
+        pieces = pieces_by_drive(self.owner)
+        (spare,) = (drive for drive in large.drives.values() if file_id not in dict(pieces[drive]))
+
+        spare.files.fill(30 << 20)
+        small.pull(first)
+        self.wait(2 * DEAD_AFTER)
+        small.drives[second].files.volume.foreign = 0
+        self.wait(DEAD_AFTER)
+        small.mount(first)
+        self.wait(DEAD_AFTER)
+        self.assertEqual(self.health().survives.files.machines, 0)
+        self.do(unequal.await_spreading(self.owner))
 
     @slow
     def test_conversion(self):
