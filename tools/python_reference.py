@@ -58,6 +58,7 @@ COMMON = (
 
 PLUMBING = {
     "fs.acting_as",
+    "fs.store_edit",
     "fs.membership.join",
     "fs.mirrors.buckets",
     "fs.mirrors.claim",

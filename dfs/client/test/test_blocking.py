@@ -134,7 +134,8 @@ class SameCallsTests(SynchronousTestCase):
         def calls(cls: type) -> set[str]:
             return {name for name in dir(cls) if not name.startswith("_")}
 
-        only_in_api = {"acting_as", "change_login", "fenced_by", "login", "obstacle", "reopen", "with_patience"}
+        only_in_api = {"acting_as", "change_login", "fenced_by", "login", "obstacle", "reopen"}
+        only_in_api |= {"store_edit", "with_patience"}
         shared = calls(api.Client) - only_in_api
         self.assertEqual(calls(aio.AsyncioClient), shared)
         self.assertEqual(calls(blocking.BlockingClient), shared | {"create", "each"})
