@@ -20,6 +20,7 @@ from dfs.client.errors import DFSError
 from dfs.mount.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from dfs.protocol.messages import Versioning
 from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.concurrency import pause
 
 ANSWER_TIMEOUT = 5.0  # seconds after a question to the cluster from which writes no longer wait for its answer
@@ -111,13 +112,13 @@ class Quotas:
         return allowance
 
     async def _ask(self, folder: str, allowance: Allowance) -> None:
-        try:
-            with suppress(DFSError):  # then the store finds out
-                await self._fill(folder, allowance)
-        finally:
+        def end_waits() -> None:
             allowance.answered_at = self._reactor.seconds()
             while allowance.waiting:
                 allowance.waiting.pop(0).cancel()
+
+        with Afterwards(end_waits), suppress(DFSError):  # without an answer, the store finds out
+            await self._fill(folder, allowance)
 
     async def _fill(self, folder: str, allowance: Allowance) -> None:
         """Fill in an allowance.  The usage is read last, so that a file which is stored meanwhile counts once."""

@@ -51,6 +51,7 @@ class QuotaTests(SynchronousTestCase):
         self.assertEqual(self.failureResultOf(self.admit(size), OSError).value.errno, errno.EDQUOT)
 
     def test_one_question_a_second(self):
+        """Writes that fit ask the cluster once a second."""
         for size in range(1, 40):
             self.grow(size)
         self.assertEqual(self.cluster.questions, 1)
@@ -82,6 +83,7 @@ class QuotaTests(SynchronousTestCase):
         self.assert_refused(2001)
 
     def test_may_not_list(self):
+        """A user who may not see the usage writes without a check."""
         self.cluster.answered = Deferred()
         first = self.admit(1000)
         self.cluster.answered.errback(PermissionDenied("ann may not list"))

@@ -18,6 +18,7 @@ class AttributeTests(SynchronousTestCase):
         self.assertEqual(TAGGED, Properties().changed({"dfs.xattrs": "1.CAACdXNlci50YWcA_w=="}))
 
     def test_any_bytes(self):
+        """Names and values may hold any bytes, and outlast a change of the file's content."""
         given = {b"user.\xff": bytes(range(256)), b"user.empty": b"", b"user." + b"n" * 250: b"x"}
         properties = Properties()
         for name, value in given.items():
@@ -28,13 +29,16 @@ class AttributeTests(SynchronousTestCase):
         self.assertEqual(properties, Properties())
 
     def test_poses_as_no_property(self):
+        """An attribute with the name of a property does not become that property."""
         properties = with_attribute(Properties(), b"user.dfs.link", b"/etc/passwd")
         self.assertEqual([each.key for each in properties.own], [XATTRS])
 
     def test_not_by_s3(self):
+        """S3's metadata cannot set the attributes."""
         self.assertRaises(ReservedKey, from_headers, {META + XATTRS: TAGGED.get(XATTRS)})
 
     def test_refusals(self):
+        """Each refusal has the errno that xattr(7) gives it."""
         largest = bytes(MAX_BYTES - len("user.a") - 3)
         full = with_attribute(Properties(), b"user.a", largest)
         crowded = Properties().changed({"note": "x" * 7000})

@@ -28,6 +28,7 @@ def mark(path):
 
 class DriveTests(MountCase):
     def test_drive(self):
+        """Attributes last, quotas refuse at once, and status reports a file that was not stored."""
         self.a = self.mount("a")
         for step in self.lasting, self.backup, self.set_ids, self.quota, self.versions:
             step()
