@@ -19,6 +19,9 @@ from dfs.simulation.serve.owner import Owner
 SLACK = CHUNK_SIZE + (512 << 10)
 """Bytes that a drive may need beyond those of the pieces.  Healing uses none that lacks the space for a whole chunk."""
 
+HEALING_LAG = 1.0
+"""Seconds in which healing learns of an upload that was acknowledged with too few copies."""
+
 HEALING_TIMEOUT = 60.0
 
 Pieces = Mapping[Drive, set[Piece]]
@@ -53,12 +56,12 @@ async def _await_healing(owner: Owner) -> None:
     """
     end = owner.world.clock.now + HEALING_TIMEOUT
     while True:
+        await owner.sleep(HEALING_LAG)
         health = await owner.health()
         healing = health.healing if health else None
         if healing and not healing.counting and healing.chunks <= healing.aside:
             return
         assert owner.world.clock.now < end, f"healing does not end: {healing}"
-        await owner.sleep(1.0)
 
 
 async def check_redundancy(owner: Owner) -> None:

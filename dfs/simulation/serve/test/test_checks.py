@@ -25,6 +25,7 @@ from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.redundancy import check_redundancy
 from dfs.simulation.serve.rest import Rest
 from dfs.simulation.serve.served import MAX_SWITCHES, ServedCheck
+from dfs.simulation.serve.slowness import NOTICED_AFTER
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 
@@ -363,8 +364,17 @@ class RedundancyTests(CheckCase):
         self.with_returned_disk()
         self.do(check_redundancy(self.owner))
 
+    def test_upload_just_acknowledged(self):
+        """An upload that has just avoided a slow disk gets the time for its third copy."""
+        nas = self.machine(3)
+        nas.drives[THREE].slow_down(1.0)
+        self.wait(NOTICED_AFTER)
+        nas.drives[THREE].recover()
+        self.do(self.owner.store(nas, b"content", settles=False))
+        self.do(check_redundancy(self.owner))
+
     def test_copy_that_never_arrives(self):
-        """Healing that does not end is one."""
+        """Healing that does not end is a violation."""
         self.patch(repair, "_order", lambda leader, copy: None)
         self.patch(redundancy, "HEALING_TIMEOUT", DEAD_AFTER)
         self.with_returned_disk()
