@@ -178,7 +178,7 @@ class BaseClient:
     async def close(self) -> None:
         """Close all connections."""
         context = self._context
-        await self._recipes.close()
+        await self._recipes.close_all()
         await context.reports.finish()
         for short_circuit in context.local_files, context.shared_memory:
             if short_circuit is not None:

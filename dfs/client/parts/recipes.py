@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from contextlib import suppress
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
@@ -34,7 +34,7 @@ MAX_WAITING = 1024
 RECIPE_TIMEOUT = 5.0
 """Seconds for which a caller waits at a full queue, and a closing client for the queue to empty."""
 
-_used: WeakSet[RecipeQueue] = WeakSet()
+_used: WeakKeyDictionary[RecipeQueue, None] = WeakKeyDictionary()  # an ordered set
 
 
 async def close_queues(reactor: object) -> None:
@@ -78,8 +78,14 @@ class RecipeQueue:
         self._names[name] = None
         if self._is_idle:
             self._is_idle = False
-            _used.add(self)
+            _used[self] = None
             self._running = Deferred.fromCoroutine(self._run())
+
+    async def close_all(self) -> None:
+        """Close this queue, and the busy ones of the clients that share its connections, which are about to end."""
+        pool = self._requests.context.pool
+        others = [each for each in _used if each._requests.context.pool is pool and not each._is_idle]
+        await gather(self._reactor, [each.close() for each in dict.fromkeys([self, *others])])
 
     async def close(self) -> None:
         """Store the queued recipes, waiting at most RECIPE_TIMEOUT for that."""
