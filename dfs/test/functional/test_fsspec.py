@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -138,6 +139,16 @@ for call, name in ((reader.ls, "t/parts"), (reader.exists, "log"), (lambda name:
         sys.exit(f"a user who may only read t/ got {call(name)}")
     except PermissionError:
         pass
+
+mover = fsspec.filesystem("dfs", login=sys.argv[2])  # may move each file, but not all that the folder could hold
+fs.pipe({"new/day/part-0": b"0", "new/day/part-1": b"1"})
+for user, source, recursive in ((reader, "t/parts", False), (reader, "t/parts", True), (mover, "new/day", False)):
+    try:
+        sys.exit(f"{source} was moved: {user.mv(source, 'out/day', recursive=recursive)}")
+    except PermissionError:
+        assert fs.find(source) and not fs.exists("out")
+mover.mv("new/day", "out/day", recursive=True)
+assert fs.find("out") == ["out/day/part-0", "out/day/part-1"] and not fs.exists("new/day")
 print(fs.find("t"))
 """
 
@@ -180,7 +191,13 @@ class FsspecTests(ServeCase):
     def test_fsspec(self) -> None:
         """fsspec's own tests for file systems pass, and pandas, pyarrow and DuckDB read and write."""
         self.serve_new(3)
-        found = self.python(PROGRAM, self.dfs("user", "add", "anna", "--allow", "t/:read").strip())
+        reader = self.dfs("user", "add", "anna", "--allow", "t/:read")
+        denial = {"Effect": "Deny", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::new/day/keep*"}
+        policy = Path(self.folder, "keep.json")
+        policy.write_text(json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
+        self.dfs("user", "policy", "keep", "--file", str(policy))
+        rights = "--allow=new/:all", "--allow=out/:all", "--policy=keep"
+        found = self.python(PROGRAM, reader.strip(), self.dfs("user", "add", "ben", *rights).strip())
         self.assertEqual(found, "['t/a.csv.gz', 't/a.parquet', 't/b.parquet', 't/parts/part-0.parquet']\n")
 
         example = pages.section((ROOT / "doc" / "data.md").read_text("utf-8"), "by-fsspec").split("```")[1]
