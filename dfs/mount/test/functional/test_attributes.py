@@ -5,6 +5,7 @@ import os
 import shutil
 import stat
 import subprocess
+import sys
 from pathlib import Path
 
 from dfs.mount.test.functional.mounts import MountCase
@@ -84,7 +85,8 @@ class DriveTests(MountCase):
         path = self.a / "docs/program"
         path.write_bytes(b"x")
         unprivileged = ["setpriv", "--bounding-set=-fsetid"] if os.getuid() == 0 else []
-        for change in "echo >>$0", "echo 1<>$0", ": >$0", "truncate -s 5 $0", "chown $(id -u) $0":
+        copy = f"{sys.executable} -c 'import os; os.copy_file_range(0, 1, {MIB})' <{self.a}/docs/by-cp 1<>$0"
+        for change in "echo >>$0", "echo 1<>$0", ": >$0", "truncate -s 5 $0", "chown $(id -u) $0", copy:
             path.chmod(0o6755)
             subprocess.run([*unprivileged, "sh", "-c", change, path], check=True)
             self.until(lambda: stat.S_IMODE(path.stat().st_mode) == 0o755, change)
