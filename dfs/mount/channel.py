@@ -87,6 +87,8 @@ class Channel:
         files = self._operations.files
         if self._is_stopping and files.is_held_up(STOP_PATIENCE):
             files.give_up()
+        if self._is_stopping:
+            self._operations.namespace.give_up_times(STOP_PATIENCE)
         if files.is_held_up(OUTAGE_SECONDS):
             for number, request in list(self._running.items()):
                 is_store = request.signals == KILLED
