@@ -69,6 +69,7 @@ PACKAGES = {
 """Debian's packages, by a program that they bring."""
 SYSTEM_PACKAGES = {"systemctl": "systemd", "python3": "python3", "sudo": "sudo"}
 """Those of the small system."""
+SAMBA_SERVICES = ("smbd", "nmbd", "samba-ad-dc")
 
 
 def could_not(what: str) -> None:
@@ -89,15 +90,18 @@ def install_packages() -> None:
 
 
 def install_samba() -> None:
-    """Install Samba for root, who alone can run its test.  That starts its own smbd, so Debian's are turned off."""
+    """Install Samba for root, who alone can run its test.  That starts its own smbd, so Debian's must never start."""
     if os.geteuid() != 0 or (shutil.which("smbd") and shutil.which("smbclient")):
         return
     say("installing samba")
-    was_installed = shutil.which("smbd")
+    adds_services = not shutil.which("smbd") and shutil.which("systemctl")
+    if adds_services:
+        run(["systemctl", "mask", *SAMBA_SERVICES], APT_TIMEOUT)
     if not apt_install("samba", "samba-vfs-modules", "smbclient"):
         could_not("Samba")
-    elif not was_installed and shutil.which("systemctl"):
-        run(["systemctl", "disable", "--now", "smbd", "nmbd", "samba-ad-dc"], APT_TIMEOUT)
+    if adds_services:
+        for verb in ("unmask", "disable"):
+            run(["systemctl", verb, *SAMBA_SERVICES], APT_TIMEOUT)
 
 
 def unpack_proxies() -> None:
