@@ -153,10 +153,14 @@ class ImageTests(EngineCase):
         self.assertEqual(minio.stat().st_uid, 0)
 
     def first_image(self) -> None:
-        """Its volume holds a local cluster, which goes on as that."""
+        """A volume of 0.2.0 holds a local cluster.  The start is refused, and the line that it advises copies the
+        files out.
+        """
         home = {"volumes": ["data:/var/lib/dfs"], "command": None, "environment": None}
         self.write(**home)
         made = "dfs cluster up -m 1 -s 3 && echo text | dfs put - a && dfs cluster down"
         self.compose("run", "--rm", "-T", "--user=900", "dfs", "sh", "-c", made)
-        self.up(**home)
-        self.assertEqual(self.inside("dfs", "cat", "a"), "text")
+        advised = re.search(r"sh -c '(.*)'", self.refusal(**home))
+        assert advised is not None
+        copy_and_read = f"({advised[1].replace('/files', '/tmp/files')}) >&2 && cat /tmp/files/a"
+        self.assertEqual(self.compose("run", "--rm", "-T", "--user=900", "dfs", "sh", "-c", copy_and_read), "text")
