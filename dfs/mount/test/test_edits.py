@@ -20,6 +20,7 @@ from dfs.mount.local_copy import RANGES, abandoned
 from dfs.protocol.messages import ExtentPage, ListExtents
 from dfs.protocol.values import CHECKSUM, ETAG
 from dfs.simulation.cluster.inspection import store_of
+from dfs.test.marks import slow
 from dfs.test.test_multipart import on_cluster
 
 SIZE = 100_000
@@ -131,6 +132,7 @@ class EditTests(SynchronousTestCase):
         store = store_of(self.cluster.leader().program)
         await self.cluster.until(lambda: not schema.FILES.get(store, self.first), 60, "the end of the first upload", 1)
 
+    @slow
     @on_cluster
     async def test_random_changes(self, fs):
         """After any writes, truncations and copies, the file is right, in few pieces, and of at most twice its size."""
