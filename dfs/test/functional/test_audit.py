@@ -100,8 +100,12 @@ class AuditTests(ServeCase):
         for filler in fillers:
             os.unlink(filler)
 
-        done = self.run_dfs("audit", "--json", "--dir", self.dir)
-        self.assertEqual(done.returncode, 0, done.stderr)
+        # A member that the full disks have set moving does not answer until it has arrived.
+        def complete_audit():
+            done = self.run_dfs("audit", "--json", "--dir", self.dir)
+            return done if done.returncode == 0 else None
+
+        done = self.until(complete_audit, "an answer of every member")
         self.assertIn(f"the logins and refusals that {leader} answered are missing", done.stderr.decode())
         self.assertNotIn("changes", done.stderr.decode())
         lines = self.lines_of(done.stdout)
