@@ -177,7 +177,7 @@ class S3Tests(ServeCase):
             outcome(ann.delete_bucket, Bucket="other"),
             outcome(ann.delete_bucket_lifecycle),
             outcome(ann.delete_bucket_cors),
-            ann.delete_objects(**BOX, Delete={"Objects": [{"Key": "kept"}]})["Errors"][0]["Code"],
+            outcome(ann.delete_objects, Delete={"Objects": [{"Key": "kept"}]}),  # she may delete nothing here
         ]
         self.assertEqual(refused, ["AccessDenied"] * len(refused))
         self.assertEqual(outcome(boto_client(self.url, (keys[0], "wrong")).list_objects), "SignatureDoesNotMatch")
