@@ -225,6 +225,7 @@ class OpenUploadTests(LineCase):
         """Give up the snapshot of the interrupted round, which would still have a deleted file."""
         self.do(self.fs.mirrors.remove("m"))
         self.do(self.fs.mirrors.add("m", "a", user="reader"))
+        self.do(self.fs.mirrors.accept("m", plain=True, no_history=True))
 
     @slow
     def test_next_process(self):
