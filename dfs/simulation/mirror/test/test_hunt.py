@@ -15,7 +15,7 @@ class HuntTests(SynchronousTestCase):
     def test_seeds(self):
         """No promise is broken, and each kind of check has had something to judge."""
         checked = set()
-        for seed in (10, 7, 6):
+        for seed in (10, 7, 6, 18):
             (result,) = Run(seed, focus="mirror", is_real=True).results()
             self.assertEqual(result.violations, (), seed)
             checked.update(result.operations)
