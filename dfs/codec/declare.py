@@ -12,8 +12,9 @@ members of an enum are refused, and an attrs class comes out, not a Container.
 
 from __future__ import annotations
 
+from functools import cache
 from io import BytesIO
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from construct import (
     Construct,
@@ -55,6 +56,7 @@ def declared(cls: type[Any], forms: Forms | None = None) -> Construct:
     return _Whole(layout_of(cls, forms))
 
 
+@cache
 def declared_first(cls: type[Any]) -> Construct:
     """A construct for a value that other bytes may follow.  The class must have no fields that later levels added."""
     return _First(layout_of(cls))
@@ -63,8 +65,9 @@ def declared_first(cls: type[Any]) -> Construct:
 def parse_first(cls: type[T], data: bytes) -> tuple[T, int]:
     """Parse the value that ``data`` begins with.  Returns it, and the offset at which it ends.  Raises Malformed."""
     stream = BytesIO(data)
+    layout = declared_first(cast("type", cls))  # mypy does not know that a class is hashable
     try:
-        return declared_first(cls).parse_stream(stream), stream.tell()
+        return layout.parse_stream(stream), stream.tell()
     except ConstructError as error:
         raise Malformed(str(error).rpartition("\n")[2]) from None  # the first line is a path within the layout
 

@@ -279,6 +279,9 @@ class EncryptedFile:
     def begin_writeback(self, length: int, offset: int) -> None:
         self._file.begin_writeback(length, START + offset)
 
+    def read_ahead(self, length: int, offset: int) -> None:
+        self._file.read_ahead(length, START + offset)
+
     def distrust_cache(self) -> None:
         """Make further reads bypass the page cache.  The header is read again too, so that a verification finds damage
         to it.

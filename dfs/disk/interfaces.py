@@ -111,6 +111,9 @@ class IDiskFile(Interface):
         """Have the system begin to write a range to the disk, so that the next :meth:`sync` finds less to do.  Promises
         nothing and raises nothing: an error that it meets fails that :meth:`sync`."""
 
+    def read_ahead(length: int, offset: int) -> None:
+        """Have the system begin to read a range into the page cache.  Promises nothing and raises nothing."""
+
     def distrust_cache() -> None:
         """Make further reads of this open file bypass the page cache.  Call this before verifying that bytes are
         stored.  It does not bypass the drive's own cache.
@@ -190,13 +193,13 @@ class ISharedSync(Interface):
 
     def sync_together(files: Sequence[IDiskFile]) -> bool:
         """
-        Sync several files of one file system at once.  True means that each is durable, as after
+        Sync several files at once.  True means that each is durable, as after
         :meth:`IDiskFile.sync`.  After False the caller must sync each.  Raises SyncFailed.
         """
 
     def sync_folders_together(paths: Sequence[str]) -> bool:
-        """Sync several folders of one file system at once.  After False the caller must call :meth:`IDisk.sync_folder`
-        for each.  Raises DiskError.
+        """Sync several folders at once.  After False the caller must call :meth:`IDisk.sync_folder` for each.
+        Raises DiskError.
         """
 
 

@@ -199,6 +199,11 @@ class BatchFile:
         self._allocated = 0
 
     @property
+    def file(self) -> IDiskFile:
+        """The open file.  It is another one after a rewrite."""
+        return self._file
+
+    @property
     def reserved(self) -> int:
         """The bytes that are preallocated beyond the end of the file."""
         return max(0, self._allocated - self.end)

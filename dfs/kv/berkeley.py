@@ -55,7 +55,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.preallocation import preallocate, take_back
 from dfs.disk.watermarks import LOG_WATERMARK, watermarks_of
 from dfs.kv import binding, page_check
@@ -198,6 +198,10 @@ class BerkeleyStore:
             if cursor.first() is not None:
                 raise StoreCorrupt(f"{TABLES}: the record that counts the keys is missing")
         return 0
+
+    @property
+    def file(self) -> IDiskFile | None:
+        return self._sync_checker.file(TABLES)
 
     def get(self, key: bytes) -> bytes | None:
         self._guard.check()

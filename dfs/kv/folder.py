@@ -19,6 +19,7 @@ Folders of other generations are left-overs and go at the next opening.
 from __future__ import annotations
 
 import re
+import shlex
 from contextlib import suppress
 from typing import Protocol
 
@@ -103,7 +104,7 @@ def choose(engine: str, marker: Marker | None, folder: str) -> str:
         if engine not in (AUTO, marker.engine):
             raise WrongStore(
                 f"{folder} was made by {marker.engine}, not {engine}; convert it with: "
-                f"dfs store convert --data DIR --to {engine}"
+                f"dfs store convert --data DIR --to {shlex.quote(engine)}"
             )
         return marker.engine
     if engine != AUTO:

@@ -53,6 +53,7 @@ class IKeyValueStore(Interface):
 
     engine = Attribute("'berkeleydb', 'sqlite', 'semidbm' or 'memory'.")
     reserved = Attribute("How many bytes it can still write on a disk without free space.  Any thread may read this.")
+    file = Attribute("The open IDiskFile that look-ups read, for dfs.kv.warming.  None if they read no file.")
 
     def get(key: bytes) -> bytes | None:
         """The value of a key, or None if it is absent."""

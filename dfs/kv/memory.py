@@ -32,6 +32,7 @@ class MemoryStore:
     """
 
     engine = "memory"
+    file = None
 
     def __init__(self, disk: IDisk | None = None, folder: str = "") -> None:
         self._guard = Guard(f"memory store {folder}", disk, folder)

@@ -26,7 +26,7 @@ from sortedcontainers import SortedList
 from zope.interface import implementer
 
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.kv.batch_file import DELETED, BatchFile, ValueLocation, change_cost
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
@@ -104,6 +104,10 @@ class SemidbmStore:
             raise self._guard.fail(error) from error
         self._keys = SortedList(self._db)
         self._file.live = sum(change_cost(len(key), length) for key, (_, length) in self._db._index.items())
+
+    @property
+    def file(self) -> IDiskFile:
+        return self._file.file
 
     def get(self, key: bytes) -> bytes | None:
         self._guard.check()

@@ -22,7 +22,7 @@ from struct import Struct
 from zope.interface import implementer
 
 from dfs.disk.errors import DiskError
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.kv.blocks import BLOCK_BYTES, Block
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.guard import Guard, check_batch
@@ -134,6 +134,10 @@ class SqliteStore:
             self._unwritten += max(block.length, BLOCK_BYTES)
 
     # ---- reading --------------------------------------------------------------------------------
+
+    @property
+    def file(self) -> IDiskFile:
+        return self._file.file
 
     def get(self, key: bytes) -> bytes | None:
         self._guard.check()

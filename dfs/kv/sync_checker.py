@@ -37,6 +37,10 @@ class SyncChecker:
             except NotFound:  # a log file that the engine removed just now holds nothing that matters
                 continue
 
+    def file(self, name: str) -> IDiskFile | None:
+        """Our descriptor of one of the engine's files, if that is watched."""
+        return self._files.get(name)
+
     def confirm(self) -> None:
         """Sync the watched files and their folder, after the engine has synced.  Raises SyncFailed if any write-back
         has failed since :meth:`watch`.

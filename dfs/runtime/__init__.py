@@ -21,6 +21,7 @@
     address.py         host and port, and the endpoints that connect to them
     ip.py              IP addresses and networks, with IPv4-mapped ones as IPv4
     names.py           DNS look-ups, with a cache for when the name servers fail
+    own_hosts.py       the advertised host of this machine, which its own programs reach by loopback
     listening.py       the endpoints on which servers listen
     tcp.py             the kernel's statistics of a TCP connection
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 
 class DeadlineExceeded(Exception):
     """An operation did not end within ``seconds``, and was cancelled."""
@@ -47,7 +49,7 @@ class OtherUsersFolder(CommandFailed):
     """A folder that the command needs belongs to the user ``owner``, and must stay so."""
 
     def __init__(self, path: str, owner: str) -> None:
-        super().__init__(f"{path} belongs to {owner}", f"run the command with `sudo -u {owner}`")
+        super().__init__(f"{path} belongs to {owner}", f"run the command with `sudo -u {shlex.quote(owner)}`")
         self.owner = owner
 
 

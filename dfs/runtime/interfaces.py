@@ -72,9 +72,11 @@ class Runtime:
     :ivar entropy: ``entropy(n)`` gives n unguessable bytes for keys, nonces and ids.
     :ivar descriptors: how many files and connections may be open at once.
     :ivar names: the host names that were looked up.
+    :ivar own_hosts: the hosts that this machine advertises, each with the IP address to which connections go instead.
     :ivar seals_loopback: whether connections within this machine are encrypted too.
     :ivar cores: processors of the machine.
     :ivar memory: bytes of the machine, or the limit of its container.
+    :ivar pages_read: tells how many pages the calling thread has had read from disks so far.
     :ivar budget: the memory for coding jobs.  All servers of a process have the same one.
     :ivar neighbours: the local Raft members, which run in this process, by cluster id and name, each as a
         :class:`dfs.raft.quiescence.LocalMember`.
@@ -92,6 +94,8 @@ class Runtime:
     seals_loopback: bool = False
     cores: int = 2
     memory: int = 8 << 30
+    pages_read: Callable[[], int] = lambda: 0
     budget: Budget = Factory(lambda: Budget(CODING_MEMORY))
     neighbours: LocalServers = Factory(dict)
     chunk_servers: dict[tuple[bytes, str], Any] = Factory(dict)
+    own_hosts: dict[str, str] = Factory(dict)

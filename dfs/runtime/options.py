@@ -206,7 +206,7 @@ PARALLEL: Setting[int | None] = Setting(
     "DFS_PARALLEL",
     or_none(count(1, 64)),
     "",
-    "Chunks in flight at once; by default 8 in an upload and 4 in a download.",
+    "Chunks in flight at once; by default 8 in an upload, 16 if it is coded, and 4 in a download.",
 )
 REPAIR_STREAMS: Setting[int] = Setting(
     "DFS_REPAIR_STREAMS", count(1, 64), "2", "Repair copies in flight at once on each chunk server."

@@ -30,7 +30,7 @@ def check_owner(folder: str, made_first: str) -> None:
         if not _has_account(owner):  # so no service runs as that user, and the folder may change hands
             cure = f"start the server as {name}, or give the folder to root with `chown -R root {shlex.quote(folder)}`"
         else:
-            cure = f"run this command as {name}, with `sudo -u {name}` before it"
+            cure = f"run this command as {name}, with `sudo -u {shlex.quote(name)}` before it"
         raise SettingError(f"{folder} belongs to {name}, who could not use it after root has written there: {cure}")
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
+from dfs.runtime import own_hosts
 from dfs.runtime.budget import CODING_MEMORY, Budget
 from dfs.runtime.capacity import usable_memory
 from dfs.runtime.errors import SettingError
@@ -50,9 +51,11 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         seals_loopback=encrypt == "always",
         cores=os.cpu_count() or 1,
         memory=_MEMORY,
+        pages_read=pages_read,
         budget=_BUDGET,
         neighbours=_LOCAL_SERVERS,
         chunk_servers=_CHUNK_SERVERS,
+        own_hosts=own_hosts.find(),
     )
 
 
@@ -62,6 +65,11 @@ def serving_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime
         return evolve(real_runtime(reactor, threads), descriptors=allow_descriptors())
     except SettingError as error:
         raise SystemExit(str(error)) from error
+
+
+def pages_read() -> int:
+    """How many pages of 4 KiB the calling thread has had read from disks so far."""
+    return resource.getrusage(resource.RUSAGE_THREAD).ru_inblock // 8  # the kernel counts blocks of 512 bytes
 
 
 def allow_descriptors() -> int:

@@ -42,6 +42,8 @@ def parse_size(text: str) -> int:
     size = Fraction(found[1]) * SIZES[found[2].lower()]
     if size.denominator != 1:
         raise SettingError(f"{text!r} is not a whole number of bytes")
+    if size >= 1 << 63:
+        raise SettingError(f"{text!r} is larger than any size that dfs can store")
     return int(size)
 
 
@@ -62,6 +64,8 @@ def parse_age(text: str) -> float:
         raise SettingError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
     if (seconds := float(Fraction(found[1]) * AGES[found[2].lower()])) <= 0:
         raise SettingError(f"{text!r} must be longer than 0 seconds")
+    if seconds >= 1 << 40:
+        raise SettingError(f"{text!r} is longer than any time that dfs can store")
     return seconds
 
 

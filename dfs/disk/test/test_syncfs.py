@@ -60,6 +60,14 @@ class SyncTogetherTests(SynchronousTestCase):
         self.assertRaises(SyncFailed, self.together, errno.EIO)
         self.assertRaises(SyncFailed, RealDisk().sync_folders_together, [folder] * 2)
 
+    def test_two_file_systems(self) -> None:
+        """One call does not do for files or folders of which one lies in another file system."""
+        self.assertTrue(self.together())
+        elsewhere = RealDisk().open("/proc/self/stat", writable=False)
+        self.addCleanup(elsewhere.close)
+        self.assertFalse(RealDisk().sync_together([*self.files, elsewhere]))
+        self.assertFalse(RealDisk().sync_folders_together([os.getcwd(), "/proc"]))
+
     def test_busy_kernel(self) -> None:
         """Files are synced one by one while a syncfs would wait for much that others have written."""
         self.assertEqual([self.together(dirty=times * syncfs.MAX_DIRTY) for times in (1, 2)], [True, False])

@@ -169,7 +169,7 @@ class UnitsTests(SynchronousTestCase):
             ("0", 0), ("123", 123), ("7B", 7), ("2TiB", 2 << 40),
         ):  # fmt: skip
             self.assertEqual(parse_size(text), size, text)
-        for text in ("", "x", "-1", "1.5", "4XiB", "1e3", "4MiB4", "\u0664MiB", "0.3KiB"):
+        for text in ("", "x", "-1", "1.5", "4XiB", "1e3", "4MiB4", "\u0664MiB", "0.3KiB", "99999999TiB"):
             self.assertRaises(SettingError, parse_size, text)
 
     def test_durations(self) -> None:
