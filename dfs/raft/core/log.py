@@ -9,7 +9,7 @@ Indexes, from old to new::
 
 Terms of all entries are kept as runs, a few numbers per leader that ever was, so ``term`` never needs the disk.
 Entries are cached from ``_cache_first`` on; those not durable are always cached, older ones within a limit of
-bytes.
+bytes and of entries.
 
 Invariants: boundary <= durable <= handed <= last; cached entries are contiguous and end at last.
 """
@@ -23,6 +23,7 @@ from itertools import takewhile
 from dfs.raft.core.types import CoreHalted, LogView, SnapshotMark
 from dfs.raft.messages import Entry
 
+MAX_CACHED_ENTRIES = 8192  # Python needs about 240 bytes for each, beside its encoding
 KEPT_SHARE = 0.75  # of the cache after an eviction: evicting one by one would shift the list each time
 
 
@@ -191,7 +192,7 @@ class Log:
         """Record that the entries up to ``index`` are durable, so that the cache may evict them."""
         if index > self.durable:
             self.durable = index
-            if self._cache_bytes > self._cache_limit:
+            if self._cache_bytes > self._cache_limit or len(self._cache) > MAX_CACHED_ENTRIES:
                 self._shrink()
 
     def cached(self, first: int, last: int, limit: int) -> tuple[Entry, ...] | None:
@@ -214,9 +215,10 @@ class Log:
 
     def _shrink(self) -> None:
         target = self._cache_limit * KEPT_SHARE
+        surplus = len(self._cache) - MAX_CACHED_ENTRIES * KEPT_SHARE
         drop = 0
         total = self._cache_bytes
-        while total > target and self._cache_first + drop <= self.durable:
+        while (total > target or drop < surplus) and self._cache_first + drop <= self.durable:
             total -= len(self._cache[drop].encoded)
             drop += 1
         self._evict_below(self._cache_first + drop)

@@ -58,7 +58,7 @@ class Config:
     window_messages: int = 8
     window_bytes: int = 4 << 20
     uncommitted_bytes: int = 64 << 20
-    cache_bytes: int = 16 << 20
+    cache_bytes: int = 4 << 20  # of the newest entries; older ones are read from the log
     apply_bytes: int = 1 << 20
     apply_batches: int = 2  # handed out and not yet reported applied
     waiting_reads: int = 10_000

@@ -202,6 +202,9 @@ class _File:
     def begin_writeback(self, length: int, offset: int) -> None:
         return None
 
+    def read_ahead(self, length: int, offset: int) -> None:
+        return None
+
     def distrust_cache(self) -> None:
         return None
 
