@@ -71,6 +71,7 @@ RESERVED_PARTS_LEVEL = LEVEL_9  # a part of a multipart upload, and a recipe, ma
 
 LEVEL_10 = 10
 """0.8.0, which is not released yet: all that is new since 0.7.0."""
+RUN_LEVEL = LEVEL_10  # small copies and shards are healed in runs
 
 LEVEL = LEVEL_10
 """This program's feature level: no ``Since`` in its messages is higher."""

@@ -372,7 +372,9 @@ class Grant:
 
 @record
 class ReadGrant:
-    """Permission for one session to read the chunks of one file, until ``expires_ms`` of cluster time."""
+    """Permission for one session to read the chunks of one content, until ``expires_ms`` of cluster time.  A partial
+    grant also has a range in these fields (dfs.protocol.security.partial_grants).
+    """
 
     expires_ms: U64
     mac: Bytes32

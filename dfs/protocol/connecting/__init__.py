@@ -5,6 +5,7 @@
     dial           opens a connection, and authenticates it
     listen         accepts connections, up to a limit
     floor          checks before an upgrade that the other servers are new enough
+    greeting       says Hello to one server without a reactor
     link           one connection that is opened again whenever it ends
     pool           a pool of connections for streams of chunks
     tickets        a client's pool, whose connections authenticate with a ticket from the metadata

@@ -47,6 +47,8 @@ class _Dial:
     def start(self) -> None:
         """Begin to connect.  Raises SettingError for what is no address."""
         address = parse_address(self._address)
+        if own := self._runtime.own_hosts.get(address.host):
+            address = Address(own, address.port)
         if address.is_ip:
             self._connect((), address)
         else:

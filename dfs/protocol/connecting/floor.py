@@ -11,25 +11,17 @@ Everything here blocks, because twistd opens the folder before it has a reactor.
 
 from __future__ import annotations
 
-import os
-import socket
 from collections.abc import Collection
 from contextlib import closing, suppress
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.connection.frames import FrameDecoder
-from dfs.protocol.connection.hello import ENTROPY_LENGTH, Handshake
-from dfs.protocol.errors import DFSError
-from dfs.protocol.interfaces import Identity
+from dfs.protocol.connecting.greeting import greet
 from dfs.protocol.levels import OLDEST_LEVEL, RELEASE_OF_LEVEL
-from dfs.protocol.values import Purpose, Role
-from dfs.runtime.address import parse_address
 from dfs.runtime.errors import CommandFailed
 
 FILE = "floor"
 CONTENT = b"%d\n" % OLDEST_LEVEL
-HELLO_PROBE_TIMEOUT = 3.0  # seconds for a connection, and for its answer
 
 
 def check_upgrade(disk: IDisk, folders: Collection[str], cluster: bytes, members: Collection[str]) -> None:
@@ -51,7 +43,7 @@ def check_upgrade(disk: IDisk, folders: Collection[str], cluster: bytes, members
 def check_members(cluster: bytes, members: Collection[str]) -> None:
     """Raises CommandFailed if a metadata server of this cluster runs at one of these addresses, and is too old."""
     for address in members:
-        if message := _why_too_old(cluster, address):
+        if message := greet(cluster, address):
             raise CommandFailed(
                 f"nothing was changed, because this version cannot run beside {address}: {message}",
                 "stop the servers on all machines, and then start them with this version; or first install "
@@ -64,22 +56,3 @@ def _is_marked(disk: IDisk, folder: str) -> bool:
     with suppress(DiskError), closing(disk.open(f"{folder}/{FILE}", writable=False)) as file:
         return file.pread(len(CONTENT), 0) == CONTENT
     return False
-
-
-def _why_too_old(cluster: bytes, address: str) -> str:
-    """Say Hello as a guest.  Returns "" if the server is new enough, is silent, or belongs to another cluster."""
-    identity = Identity(Role.CLIENT, "upgrade", cluster, b"", b"")
-    handshake = Handshake(identity, Purpose.CONTROL, os.urandom(ENTROPY_LENGTH), 0, "", dialer=True)
-    where = parse_address(address)
-    decoder = FrameDecoder()
-    try:
-        with socket.create_connection((where.host, where.port), HELLO_PROBE_TIMEOUT) as connection:
-            connection.sendall(handshake.start())
-            while (frame := decoder.next_frame()) is None:
-                if not (received := connection.recv(4096)):
-                    return ""
-                decoder.receive(received)
-            handshake.receive(frame)
-    except (OSError, DFSError) as error:
-        return str(error) if handshake.is_too_old else ""
-    return ""

@@ -33,7 +33,7 @@ from dfs.protocol.connection.transport import Port, Watch
 from dfs.protocol.errors import BadRequest, Cancelled, DeadlinePassed, DFSError, Disconnected, InternalError
 from dfs.protocol.interfaces import Block, IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IPut, IService
 from dfs.protocol.limits import ANSWER_TIMEOUT, STREAM_TIMEOUT
-from dfs.protocol.messages import ChunkHead, ChunksHead, GetChunk, GetChunks, PutChunk, PutChunks
+from dfs.protocol.messages import ChunkHead, ChunksHead, GetChunk, GetChunks, PutChunk, PutChunks, PutRun
 from dfs.protocol.messages.failures import decode_error, encode_error
 
 
@@ -392,7 +392,12 @@ class StreamSlot:
     # ---- opened by the peer
 
     def put_came(
-        self, connection: IConnection, service: IService, request_id: int, request: PutChunk | PutChunks, timeout: float
+        self,
+        connection: IConnection,
+        service: IService,
+        request_id: int,
+        request: PutChunk | PutChunks | PutRun,
+        timeout: float,
     ) -> None:
         """Open the incoming stream for a peer's request to store chunks, and hand it to the service.  Raises BadRequest
         when it may not be opened.

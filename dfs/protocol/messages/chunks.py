@@ -17,6 +17,8 @@ from dfs.protocol.levels import (
     LEVEL_5,
     LEVEL_6,
     LEVEL_7,
+    LEVEL_10,
+    RUN_LEVEL,
     SLOW_DISK_LEVEL,
 )
 from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, MessageText
@@ -127,6 +129,8 @@ class Job:
 
     :ivar is_in_doubt: the garbage of a DELETE is of an upload that an earlier leader left unfinished.  A history that
         was lost since may have committed it, so it goes to the quarantine.
+    :ivar run: the number of the first job of its run, or 0 if it has none.  The jobs of a run make small pieces for one
+        target, which knows PutRun.  They follow one another in one answer.
     """
 
     job: U64
@@ -141,6 +145,7 @@ class Job:
     removal: Removal | None = None
     recode: Annotated[Recode | None, Since(LEVEL_5)] = None
     is_in_doubt: Annotated[bool, Since(ERASING_LEVEL)] = False
+    run: Annotated[U64, Since(RUN_LEVEL)] = 0
 
 
 @record
@@ -414,6 +419,7 @@ class GetChunk:
     """Read ``length`` bytes of a chunk from ``offset``.  The stream covers whole 64 KiB pieces around them.
 
     :ivar from_disk: the read is a proof, so it must not come from the server's cache.
+    :ivar is_blinded: the read is for decoding, and expects that what a partial grant hides is blinded.
     """
 
     file_id: FileId
@@ -423,6 +429,7 @@ class GetChunk:
     length: U32
     grant: Readable = None
     from_disk: Annotated[bool, Since(LEVEL_7)] = False
+    is_blinded: Annotated[bool, Since(LEVEL_10)] = False
 
 
 @record

@@ -356,8 +356,8 @@ class ChunkInfo:
 
 @record
 class ShownBy:
-    """Names a composed file, and an offset at which it includes some content.  Whoever may read the file may read that
-    content.
+    """Names a composed file, and an offset at which it includes some content.  Whoever may read the file may read the
+    range of that content which the file shows there.
     """
 
     file_id: FileId

@@ -253,6 +253,11 @@ class Usage:
     past: Annotated[PastUsage | None, Since(LEVEL_5)] = None
 
 
+def quota_bytes(present: int, past: PastUsage | None) -> int:
+    """The bytes that count against a quota: those that the user can erase, in present files and older versions."""
+    return present + (past.version_bytes if past else 0)
+
+
 @record
 class UsagePage:
     """A page of the usage of top folders.  ``token`` is b"" at the end."""

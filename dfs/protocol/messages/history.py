@@ -12,7 +12,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U64, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_6, LEVEL_7
+from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_10
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages.files import Delimiter, FileInfo, Operation
 from dfs.protocol.messages.folders import HistorySettings, Locking, Versioning
@@ -81,10 +81,15 @@ class PurgeFile:
 @record
 class ListFormer:
     """List the earlier files of a name that are still kept, oldest first: those that lost it after the stamp
-    ``after``."""
+    ``after``.
+
+    If ``newest`` is not 0, the page has at most so many files, newest first.  It then begins below the stamp ``after``,
+    or for 0 at the newest file.
+    """
 
     name: Name
     after: U64
+    newest: Annotated[U16, Since(LEVEL_10)] = 0
 
 
 @record
@@ -211,6 +216,8 @@ class VersionPage:
     A page of versions.  If there are ``more``, the next page is asked for with ``after`` and ``after_id``.  For a null
     version that is the stamp by which it is ordered, so the place holds when the version is erased or replaced
     meanwhile.
+
+    If the ``folders`` are top folders, ``created_ms`` has the time of each, as in FolderInfo.
     """
 
     versions: Annotated[tuple[Version, ...], AtMost(MAX_PAGE)]
@@ -218,6 +225,7 @@ class VersionPage:
     more: bool
     after: Name
     after_id: U64 | None
+    created_ms: Annotated[tuple[U64, ...], AtMost(MAX_PAGE), Since(LEVEL_10)] = ()
 
 
 @record

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_10
 from dfs.protocol.messages.sign_on import MAX_PROVIDERS, Outage
 from dfs.protocol.messages.space import TrashState
 from dfs.protocol.values import Name, NodeName
@@ -19,6 +19,7 @@ MAX_CODES = 128
 MAX_GATEWAYS = 24
 MAX_ROUTES = 50
 MAX_PROXIES = 4
+MAX_CERTIFICATE_PROBLEM = 600  # bytes; it must fit into an alarm
 
 REPORT_INTERVAL = 1.0
 """Seconds between the reports of a gateway whose figures change."""
@@ -89,6 +90,7 @@ class ReportGateway:
     :ivar outages: of the OpenID Connect providers that it cannot use.
     :ivar platform: "container" or "pod" if it runs in one.
     :ivar unknown_proxies: the addresses of proxies that sent requests lately, and that --trusted-proxy does not name.
+    :ivar certificate_problem: why it cannot use its renewed certificate, or "".
     """
 
     name: NodeName
@@ -100,6 +102,7 @@ class ReportGateway:
     platform: Annotated[str, Text(16), Since(LEVEL_7)] = ""
     unknown_proxies: Annotated[tuple[Word, ...], AtMost(MAX_PROXIES), Since(LEVEL_8)] = ()
     uploads: Annotated[UploadLoad | None, Since(LEVEL_8)] = None
+    certificate_problem: Annotated[str, Text(MAX_CERTIFICATE_PROBLEM), Since(LEVEL_10)] = ""
 
 
 @record

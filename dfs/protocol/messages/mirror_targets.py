@@ -101,7 +101,7 @@ def check_secrets(secrets: TargetSecrets, target: MirrorTarget) -> None:
 class RemovableState(enum.IntEnum):
     """The state of the disk that holds a folder target."""
 
-    UNKNOWN = 0  # or the target is no folder
+    UNKNOWN = 0  # also for a target that is no folder, and for the system's disk at rest
     ABSENT = 1
     WRITING = 2
     SAFE_TO_UNPLUG = 3
@@ -287,6 +287,7 @@ class TargetVerdict:
     :ivar owner: the cluster and the name of the mirror whose copy lies there, or "".  That copied ``owner_folder``.
     :ivar warning: what an admin should know of a target that can be used.
     :ivar free: the bytes that are free on the disk of a folder that has no copy yet.  Otherwise it is None.
+    :ivar key_id: of the backup key that opens the users in that copy, or b"" if it has none.
     """
 
     refusal: Refusal | None = None
@@ -296,6 +297,7 @@ class TargetVerdict:
     owner_folder: Name = ""
     warning: MirrorText = ""
     free: Annotated[U64 | None, Since(LEVEL_10)] = None
+    key_id: Annotated[bytes, Blob(8), Since(LEVEL_10)] = b""
 
 
 @record

@@ -10,6 +10,8 @@ MoveMirror chooses among them by its folder.  The folder "" stands for the files
 from __future__ import annotations
 
 import enum
+import re
+import shlex
 from typing import Annotated
 
 from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Since, Text
@@ -25,6 +27,7 @@ from dfs.protocol.values import Name
 DEFAULT_ALARM_MS = 3_600_000
 RESTORED = (1 << 64) - 1
 ALL_BUCKETS = "*"
+MIRROR_NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 MIRROR_STATE = ".dfs-mirror.json"  # the file by which a copy is known
 MAX_WHOLE_MIRRORS = 8
 MAX_MIRROR_BUCKETS = 100  # on one page
@@ -99,7 +102,8 @@ def waiting(name: str) -> PreconditionFailed:
     return PreconditionFailed(
         f"the mirror {name} waits, because the metadata was recovered or put back and its target may have newer files",
         hint="fetch what you miss from the target with `dfs mirror restore`, "
-        f"then run `dfs mirror confirm {name}`, after which the mirror overwrites the target's files that differ",
+        f"then run `dfs mirror confirm {shlex.quote(name)}`, "
+        "after which the mirror overwrites the target's files that differ",
     )
 
 

@@ -34,6 +34,7 @@ class OutageCause(enum.StrEnum):
     DAMAGED_TABLES = "damaged-tables"  # none
     METADATA_LEFT_OUT = "metadata-left-out"  # the path that --metadata had
     FAILOVER = "failover"  # none
+    NO_ADDRESS = "no-address"  # the host of --advertise or --address that the machine does not have
     OPENING = "opening"  # the disks whose members are starting
     REPLACING_TABLES = "replacing-tables"  # none
     READ_ONLY_MOUNTS = "read-only-mounts"  # the disks whose members cannot start for that reason

@@ -11,6 +11,7 @@ from dfs.protocol.levels import (
     FAILED_START_LEVEL,
     LEVEL_6,
     LEVEL_7,
+    LEVEL_10,
     SITE_LEVEL,
     SUPERSEDED_LEVEL,
     UNSAFE_LEVEL,
@@ -66,6 +67,7 @@ class ProblemKind(enum.StrEnum):
     UNSAFE_FOLDER = "unsafe-folder"  # HOST:PATH
     FAILED_START = "failed-start"  # the chunk server, the member or the gateway
     READ_ONLY_MOUNT = "read-only-mount"  # the chunk server or the member
+    LOST_ADDRESS = "lost-address"  # the host
     MEMORY = "memory"  # the host
     HALF_MOVED = "half-moved"  # the top folder
     UNKNOWN_REPLICAS = "unknown-replicas"  # the chunk server
@@ -79,6 +81,7 @@ class ProblemKind(enum.StrEnum):
     GATEWAY = "gateway"  # its name
     UNKNOWN_PROXY = "unknown-proxy"  # none
     UPLOADS_WAIT = "uploads-wait"  # the gateway
+    CERTIFICATE = "certificate"  # the gateway
     NOT_STORED = "not-stored"  # MACHINE:PATH of the local copies of a mount
     MIRROR = "mirror"  # its name
     EVENTS_LATE = "events-late"  # the name of the target
@@ -175,7 +178,7 @@ class ReportDisks:
     ``shortage`` says that the kernel has lately killed a server there for lack of memory, or that the indexes are
     about to fill it.  ``stray`` is the host of a machine that seems dead, but serves a state of its own.
     ``unsafe`` has the disks in use whose file system does not keep what was synced.  ``failed`` has the servers that
-    cannot start."""
+    cannot start.  ``lacks_address`` says that the machine does not have ``host`` now, and that no other one answers."""
 
     host: Address
     present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
@@ -186,6 +189,7 @@ class ReportDisks:
     superseded: SupersededFolders = ()
     unsafe: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS), Since(UNSAFE_LEVEL)] = ()
     failed: Annotated[tuple[FailedStart, ...], AtMost(MAX_LABELS), Since(FAILED_START_LEVEL)] = ()
+    lacks_address: Annotated[bool, Since(LEVEL_10)] = False
 
 
 @record

@@ -34,6 +34,7 @@ MAX_OF_GROUPS = MAX_CLAIM_RULES - MAX_ATTACHED  # policies that one user gets fr
 GROUP_PAGE = 8
 MAX_HEADER = 512  # bytes of a header that a condition sees
 MAX_GUESTS = 256
+MAX_ENDED_TOKENS = 1000  # of one key, that have not expired yet
 MAX_CHOSEN = 128  # bytes of an access key, and of a secret, that a user chose
 MAX_SIGNED = 32 << 10  # bytes of a text whose signature metadata checks
 MAX_SESSION_TOKEN = 2400  # bytes; it fits into Hello, and as text into a cookie
@@ -398,11 +399,29 @@ class GetChosenSigningKey:
 class SigningKey:
     """
     A key derived from a user's secret, for a gateway.  ``number`` is that of the user's key, in the answer to
-    GetChosenSigningKey.
+    GetChosenSigningKey.  ``ended`` comes with a key for the console: the ids that EndToken has recorded for it.
     """
 
     key: Bytes32
     number: Annotated[U64, Since(LEVEL_5)] = 0
+    ended: Annotated[tuple[U64, ...], AtMost(MAX_ENDED_TOKENS), Since(LEVEL_10)] = ()
+
+
+@record
+class EndedToken:
+    """A session or a shared link of the console that was ended before it expired, which is at this wall time."""
+
+    id: U64
+    expires_ms: U64
+
+
+@record
+class EndToken:
+    """A gateway ends a token that this key has signed, or a temporary key of it."""
+
+    operation: Operation
+    key: U64
+    token: EndedToken
 
 
 @record

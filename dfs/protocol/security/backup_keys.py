@@ -137,7 +137,11 @@ class BackupKey:
 
     def fits(self, sealed: bytes) -> bool:
         """Whether these users were sealed for this key."""
-        return sealed[1:_ID_END] == _key_id(self.public_key)
+        return key_id_in(sealed) == self.id
+
+    @property
+    def id(self) -> bytes:
+        return _key_id(self.public_key)
 
     @property
     def mirror_key(self) -> MirrorKey:
@@ -186,6 +190,11 @@ def seal(plain: bytes, public_key: bytes, entropy: bytes) -> bytes:
 def digest_of(plain: bytes, public_key: bytes) -> bytes:
     """A digest that shows whether the users have changed.  Without the key, no guess can be checked against it."""
     return hmac.digest(public_key, b"dfs backup digest 1" + plain, "sha256")
+
+
+def key_id_in(sealed: bytes) -> bytes:
+    """The id of the key for which these users were sealed."""
+    return sealed[1:_ID_END]
 
 
 def _key_id(public_key: bytes) -> bytes:

@@ -36,10 +36,12 @@ from dfs.protocol.messages.chunks import WrittenShard
 from dfs.protocol.messages.keys import MAX_RING_LENGTH, Claim, ClaimKind
 from dfs.protocol.messages.removal import Removal
 from dfs.protocol.security.credentials import Credential, bound
+from dfs.protocol.security.partial_grants import PARTIAL, RANGE_LENGTH, GrantedRange
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import KEY_LENGTH, FileId, Generation, Grant, GrantKind, ReadGrant, Sha256, Targets
 
 MAC_LENGTH = 32
+_HALF_MAC = MAC_LENGTH // 2
 _NO_MAC = bytes(MAC_LENGTH)
 _GRANT = Codec(Grant)
 _REMOVAL = Codec(Removal)
@@ -244,6 +246,25 @@ class KeyRing:
         if key is None:
             raise Forbidden(f"cluster key {claim.cluster_key} was retired: use the key file that `dfs key` wrote last")
         return _mac(key, _CLAIM.encode(claim))
+
+    def sign_partial_read(self, session: bytes, file_id: FileId, expires_ms: int, granted: GrantedRange) -> ReadGrant:
+        """Sign a grant to read one range of a content.  It shows only the first half of its MAC."""
+        mac = self._sign(_READS, _READ.pack(session, file_id, expires_ms) + granted.encode())
+        return ReadGrant(expires_ms | PARTIAL, granted.encode() + mac[:_HALF_MAC])
+
+    def check_partial_read(self, grant: ReadGrant, session: bytes, file_id: FileId, now_ms: int) -> bytes:
+        """Like :meth:`check_read`, for a partial grant.  Returns the second half of its MAC: a secret that all servers
+        derive alike, and that the holder does not know.
+        """
+        expires_ms = grant.expires_ms & ~PARTIAL
+        text = _READ.pack(session, file_id, expires_ms) + grant.mac[:RANGE_LENGTH]
+        macs = (_mac(key, text) for key in self.derive(_READS).values())
+        signed = next((mac for mac in macs if same_mac(grant.mac[RANGE_LENGTH:], mac[:_HALF_MAC])), None)
+        if signed is None:
+            raise Forbidden("the partial grant was not signed by this cluster, or is for another file or session")
+        if now_ms >= expires_ms:
+            raise Forbidden("the partial grant has expired", hint="ask the metadata servers for a new one")
+        return signed[_HALF_MAC:]
 
     def sign_read(self, session: bytes, file_id: FileId, expires_ms: int) -> ReadGrant:
         return ReadGrant(expires_ms, self._sign(_READS, _READ.pack(session, file_id, expires_ms)))
