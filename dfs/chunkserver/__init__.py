@@ -17,5 +17,5 @@ Each layer imports only those below it::
     config         the server's settings
     clock          the estimate of cluster time
 
-A put goes ``service`` -> ``transfer/put`` -> ``store/handles`` -> ``files/writer``.
+A put goes ``service`` -> ``transfer/put`` -> ``store/handles`` -> ``store/write_queue`` -> ``files/writer``.
 """

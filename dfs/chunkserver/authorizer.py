@@ -71,8 +71,20 @@ class Authorizer:
             raise Forbidden("permission denied: this cluster is protected", hint="run `dfs login`")
 
     def check_read(self, peer: PeerInfo, file_id: FileId, grant: ReadGrant | None) -> None:
+        """Check the grant of a read that may bring any byte of the content."""
         if not peer.trusted:
             self._check_read(peer.claim, file_id, grant)
+
+    def check_partial_read(self, peer: PeerInfo, file_id: FileId, grant: ReadGrant) -> bytes:
+        """Check a partial grant, and return the key that blinds what it hides.
+
+        Such a grant holds even after the protection was turned off.  Servers hear of that at different times, and a
+        reader that decodes needs all shards blinded alike.
+        """
+        if peer.claim is None:
+            raise Forbidden("a partial grant needs the ticket of its session")
+        now_ms = self._read_clock.now_ms(self._seconds())
+        return self._keys.check_partial_read(grant, peer.claim.session, file_id, now_ms)
 
     def check_write(self, peer: PeerInfo, grant: Grant, ref: ChunkRef, spread: Spread) -> None:
         """Check the grant of a write.  A put that a chunk server forwards is exempt: its primary, which alone knows the

@@ -58,6 +58,9 @@ class RecordFile:
     def begin_writeback(self, length: int, offset: int) -> None:
         """Do nothing: a record is read-only."""
 
+    def read_ahead(self, length: int, offset: int) -> None:
+        self._file.read_ahead(length, self._head.location.offset + BODY + offset)
+
     def distrust_cache(self) -> None:
         self._file.distrust_cache()
 

@@ -1,23 +1,16 @@
 """Writes one replica to a file of its own, and verifies and hashes it in the same pass.
 
-Everything here blocks and runs on a thread, one call at a time.  The order that
-makes a replica whole or absent after a crash at any step:
+Everything here blocks and runs on a thread, one call at a time.  The bytes go to a temporary file that is this write's
+alone.  The system begins to write them out at once, so that the sync of a chunk waits for little more than its end.
+The client's SHA-256 is compared with ours, unless the chunk server that forwards the bytes did that.
 
-1. bytes go to a temporary file that is this write's alone, and the system begins to write them out at once, so
-   that the sync of a chunk waits for little more than its end;
-2. the client's SHA-256 is compared with ours, unless the chunk server that forwards the bytes did that;
-3. the footer is written behind the bytes;
-4. fdatasync: bytes and footer are durable, and then the marker, if the saved index needs one;
-5. rename to the final name;
-6. fsync of the folder: the name is durable.
-
-Only then may anybody hear that the replica exists.  Healed replicas take steps 4 to 6 in groups (:func:`publish_all`).
+The steps after that, and their order, are those of dfs.chunkserver.store.publishing.
 """
 
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable, Sequence
+from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
@@ -28,7 +21,7 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
-from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync
+from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.sparse import write_sparse
 from dfs.disk.watermarks import WatermarksOf, watermarks_of
 from dfs.protocol.blocks import first_unsound, piece_crc
@@ -41,6 +34,9 @@ from dfs.protocol.values import PIECE, ChunkRef, Description
 
 FULL = "the disk is full"
 CRC_OF_ZEROS = piece_crc(memoryview(bytes(PIECE)))
+
+MAX_WRITE_BYTES = 8 << 20
+"""Bytes of one write.  A read or a sync of the Raft log may have to wait for so many."""
 
 
 @record
@@ -105,7 +101,7 @@ class ChunkWriter:
         self._expected = expected
         self._rules = rules
         self._free_space = free_space
-        self._is_upload = is_upload
+        self.is_upload = is_upload
         self._description = description
         self._temporary = layout.temporary(ref, nonce)
         if is_marking:
@@ -116,44 +112,40 @@ class ChunkWriter:
         self._is_spare = is_spare
         self._crcs: list[int] = []
         self._length = 0
+        self._unwritten: list[memoryview] = []  # verified bytes, which follow the written ones
+        self._written = 0
         self._promised = 0  # bytes of the chunk when it is whole
         self.is_renamed = False
 
-    def append(self, blocks: Sequence[Block]) -> None:
-        """Check, hash and write blocks that follow one another.
-
-        Raises ReplicaCorrupt (bytes do not match their checksums), BadRequest (a gap, too long),
-        NoSpace, DiskError.
+    def verify(self, blocks: Sequence[Block]) -> None:
+        """Check and hash blocks that follow one another, and keep them for the next :meth:`append`.  It does not touch
+        the disk.  Raises ReplicaCorrupt (bytes do not match their checksums), BadRequest (a gap, too long).
         """
-        file = self._opened()
-        start = self._length
-        pieces: list[memoryview] = []
         for block in blocks:
             self._accept(block)
             check_pieces(block)
             if self._hashes or max(self._expected or 0, self._length + block.length) <= SMALL:
                 for view in block.pieces:
                     self._hash.update(view)
-            pieces += block.pieces
+            self._unwritten += block.pieces
             self._crcs += block.crcs
             self._length += block.length
 
-        if pieces:
-            if CRC_OF_ZEROS in self._crcs[start // PIECE :]:
-                write_sparse(file, pieces, start)  # the footer comes behind a hole at the end
+    def append(self, blocks: Sequence[Block]) -> None:
+        """Verify further blocks, and write all that is verified.  Raises as :meth:`verify`, and NoSpace, DiskError."""
+        file = self._opened()
+        self.verify(blocks)
+        pieces = self._unwritten
+        self._unwritten = []
+        has_zeros = CRC_OF_ZEROS in self._crcs[self._written // PIECE :]
+        for run, length in _runs(pieces):
+            if has_zeros:
+                write_sparse(file, run, self._written)  # the footer comes behind a hole at the end
             else:
-                file.pwrite(pieces, start)
+                file.pwrite(run, self._written)
             if self._rules.durable:
-                file.begin_writeback(self._length - start, start)
-
-    def finish(self, blocks: Sequence[Block], length: int, sha256: bytes, number: int, marker: str = "") -> None:
-        """Append the last blocks, compare, and make the replica durable under its final name.
-
-        When this returns, file and name are on disk.  Raises as :meth:`append`; SyncFailed is final for the disk.
-        """
-        self.append(blocks)
-        self.compare(length, sha256)
-        self._publish(sha256, number, marker)
+                file.begin_writeback(length, self._written)
+            self._written += length
 
     def compare(self, length: int, sha256: bytes) -> None:
         """Check the appended bytes against the sender's length and hash.  Raises BadRequest, ReplicaCorrupt.  Does not
@@ -164,18 +156,12 @@ class ChunkWriter:
         if (self._hashes or length <= SMALL) and self._hash.digest() != sha256:
             raise ReplicaCorrupt(f"the SHA-256 of the {length} bytes received differs from the sender's")
 
-    def check(self, blocks: Sequence[Block], length: int, sha256: bytes) -> None:
-        """Verify a repeated write of a replica that exists already: append, compare, then discard the temporary
-        file."""
-        self.append(blocks)
-        self.compare(length, sha256)
-        self.abort()
-
     def abort(self) -> None:
-        """Remove the temporary file.  Idempotent, and harmless after :meth:`finish`.  Raises DiskError if the temporary
-        file cannot be removed: :meth:`FreeSpace.measure` tries again.
+        """Remove the temporary file.  Idempotent, and harmless after :meth:`sync_name`.  Raises DiskError if the
+        temporary file cannot be removed: :meth:`FreeSpace.measure` tries again.
         """
         self._free_space.writers.discard(self)
+        self._unwritten = []
         if self._file is None:
             return
         self._file.close()
@@ -190,7 +176,7 @@ class ChunkWriter:
     @property
     def missing(self) -> int:
         """Bytes that the file will still take."""
-        return max(0, self._promised - self._length)
+        return max(0, self._promised - self._written)
 
     def _opened(self) -> IDiskFile:
         """Return the temporary file, and create it at the first call.  Raises NoSpace if the disk is nearly full."""
@@ -198,7 +184,7 @@ class ChunkWriter:
             wanted = self._limit if self._expected is None else self._expected
             self._promised = wanted
             self._free_space.writers.add(self)
-            if self._free_space.left(self._is_upload) < 0:
+            if self._free_space.left(self.is_upload) < 0:
                 self._free_space.has_refused = True
                 raise NoSpace(FULL)
             self._file = self._disk.open(self._temporary, create=True, exclusive=True)
@@ -217,19 +203,12 @@ class ChunkWriter:
         if len(block.crcs) != footers.piece_count(block.length):
             raise BadRequest(f"a block of {block.length} bytes came with {len(block.crcs)} checksums")
 
-    def _publish(self, sha256: bytes, number: int, marker: str) -> None:
-        self.seal(sha256, number, marker)
-        self.sync()
-        if marker and self._rules.durable:
-            self._disk.sync_folder(self._layout.changed)
-        self.rename()
-        self.sync_name()
-
     def seal(self, sha256: bytes, number: int, marker: str) -> None:
         """Write the footer and create the marker, if there is one.  Neither is durable yet."""
         file = self._file
         ref = self._ref
         assert file is not None
+        assert self._written == self._length
         footer = footers.Footer(
             self._layout.cluster,
             ref.file_id,
@@ -250,6 +229,11 @@ class ChunkWriter:
         """The temporary file, once something was appended."""
         assert self._file is not None
         return self._file
+
+    def begin_sync(self) -> None:
+        """Begin to write the footer out, so that the sync of another file commits the journal for this one too."""
+        if self._rules.durable:
+            self.file.begin_writeback(self.file.size() - self._length, self._length)
 
     def sync(self) -> None:
         if self._rules.durable:
@@ -288,40 +272,21 @@ class NewFile:
     marker: str
 
 
-def publish_all(disk: IDisk, layout: Layout, group: Sequence[NewFile]) -> list[int | DiskError]:
-    """Sync and rename a group of replica files.  Each step is done for all files before the next, so that they share
-    the disk's flushes.
-
-    Returns 0 or an error for each file.  Raises DiskError, above all SyncFailed, if the whole group fails.
-    """
-    failed: dict[NewFile, DiskError] = {}
-
-    def each_left(step: Callable[[NewFile], None]) -> None:
-        for each in [each for each in group if each not in failed]:
-            try:
-                step(each)
-            except SyncFailed:
-                raise
-            except DiskError as error:
-                failed[each] = error
-
-    # The bytes, footers and markers become durable first.
-    each_left(lambda each: each.writer.seal(each.sha256, each.number, each.marker))
-    files = [each.writer.file for each in group if each not in failed]
-    can_share_sync = len(files) > 1 and ISharedSync.providedBy(disk)
-    are_files_synced = can_share_sync and ISharedSync(disk).sync_together(files)
-    if not are_files_synced:
-        each_left(lambda each: each.writer.sync())
-    if any(each.marker for each in group):
-        disk.sync_folder(layout.changed)
-
-    # Only then do the files get their names.
-    each_left(lambda each: each.writer.rename())
-    folders = [each.writer.folder for each in group if each not in failed]
-    # While other files are being written, each sync of a folder is a commit of ext4's journal.
-    is_synced = len(folders) > 2 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_folders_together(folders)
-    each_left(lambda each: each.writer.sync_name(is_synced))
-    return [failed.get(each, 0) for each in group]
+def _runs(pieces: Sequence[memoryview]) -> Iterator[tuple[list[memoryview], int]]:
+    """Cut pieces into runs of MAX_WRITE_BYTES and a last shorter one, and yield each with its length."""
+    run: list[memoryview] = []
+    length = 0
+    for rest in pieces:
+        while rest:
+            run.append(rest[: MAX_WRITE_BYTES - length])
+            rest = rest[len(run[-1]) :]
+            length += len(run[-1])
+            if length == MAX_WRITE_BYTES:
+                yield run, length
+                run = []
+                length = 0
+    if run:
+        yield run, length
 
 
 def is_read_soon(ref: ChunkRef, length: int, description: Description | None) -> bool:

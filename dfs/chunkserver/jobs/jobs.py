@@ -4,6 +4,8 @@ A job is known by its number *and* what it names, only while it is queued, runni
 unreported: numbers of another leader never hide a new order, and nothing is blocked by an
 entry that leaked.
 
+The jobs of a run (dfs.chunkserver.jobs.run) take one slot together.  Those that it leaves undone then run alone.
+
 A copy that has sent its bytes makes way for the next job while its target gathers others for one sync.
 
 A job that hangs, in a thread that waits for a dying disk above all, is reported as failed after its timeout, and its
@@ -14,7 +16,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from itertools import groupby
 
+from attrs import define
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
@@ -54,11 +58,29 @@ def key_of(job: Job | JobResult) -> Key:
     return job.job, job.kind, job.file_id, job.index, job.generation
 
 
+@define
+class _Task:
+    """One job, or the jobs of a run.  It has the key of its first job.
+
+    :ivar issuer: the position of the leader that gave them.
+    :ivar work: ends with the task, once that has begun.
+    """
+
+    jobs: tuple[Job, ...]
+    issuer: Lineage
+    work: Deferred[None] | None = None
+
+    @property
+    def key(self) -> Key:
+        return key_of(self.jobs[0])
+
+
 class JobQueue:
     """Runs the leader's jobs a few at a time, and keeps their results until a leader acknowledges them.
 
     :param perform: does one job, given the position of the leader that ordered it, and returns its results; raises
         DFSError.
+    :param perform_run: does the jobs of a run, and returns the results of those that it has done; raises DFSError.
     :param ended: called when a job ended or the queue runs low: time for a heartbeat.
     """
 
@@ -66,17 +88,19 @@ class JobQueue:
         self,
         clock: IReactorTime,
         perform: Callable[[Job, Lineage], Awaitable[Sequence[JobResult]]],
+        perform_run: Callable[[Sequence[Job]], Awaitable[Sequence[JobResult]]],
         at_once: int,
         ended: Callable[[], None],
     ) -> None:
         self._clock = clock
         self._perform = perform
+        self._perform_run = perform_run
         self._at_once = at_once
         self._ended = ended
         self._timers: dict[Key, IDelayedCall] = {}
-        self._hanging: dict[Key, Deferred[None] | None] = {}
-        self._queue: deque[tuple[Job, Lineage]] = deque()
-        self._running: dict[Key, Deferred[None] | None] = {}
+        self._hanging: dict[Key, _Task] = {}
+        self._queue: deque[_Task] = deque()
+        self._running: dict[Key, _Task] = {}
         self._results: dict[Key, tuple[JobResult, ...]] = {}
         self._sent: set[Key] = set()
         self._stopped = False
@@ -84,11 +108,11 @@ class JobQueue:
     @property
     def running(self) -> tuple[int, ...]:
         """Numbers of the jobs accepted and not yet reported."""
-        return tuple(key[0] for key in self._running) + tuple(job.job for job, _ in self._queue)
+        return tuple(job.job for task in (*self._running.values(), *self._queue) for job in task.jobs)
 
     @property
     def active(self) -> int:
-        """How many jobs are running now."""
+        """How many jobs are running now.  A run counts as one."""
         return len(self._running)
 
     @property
@@ -110,11 +134,19 @@ class JobQueue:
 
         :param issuer: the position of the leader that gives them.
         """
-        known = {key_of(job) for job, _ in self._queue} | set(self._running) | set(self._results) | set(self._hanging)
+        tasks = (*self._queue, *self._running.values(), *self._hanging.values())
+        known = {key_of(job) for task in tasks for job in task.jobs} | set(self._results)
+        new = []
         for job in jobs:
             if key_of(job) not in known and len(known) < MAX_ACCEPTED_JOBS:
                 known.add(key_of(job))
-                self._queue.append((job, issuer))
+                new.append(job)
+
+        for run, together in groupby(new, lambda job: job.run):
+            if run:
+                self._queue.append(_Task(tuple(together), issuer))
+            else:
+                self._queue += (_Task((job,), issuer) for job in together)
         self._next()
 
     def taken(self, results: Iterable[JobResult]) -> None:
@@ -143,53 +175,63 @@ class JobQueue:
             and len(self._hanging) < MAX_HANGING
             and not self._stopped
         ):
-            job, issuer = self._queue.popleft()
-            key = key_of(job)
-            self._running[key] = None
-            self._timers[key] = self._clock.callLater(timeout_of(job), self._give_up, job)
-            task = Deferred.fromCoroutine(self._run(job, issuer))
-            if key in self._running:
-                self._running[key] = task
+            task = self._queue.popleft()
+            self._running[task.key] = task
+            self._timers[task.key] = self._clock.callLater(timeout_of(task.jobs[0]), self._give_up, task)
+            task.work = Deferred.fromCoroutine(self._run(task))
 
-    def _give_up(self, job: Job) -> None:
-        """Abandon a job that hangs, and begin the next.  It is reported as failed, so that another server does it."""
-        key = key_of(job)
-        del self._timers[key]
-        self._hanging[key] = self._running.pop(key)
-        _log.error(
-            "job {job} timed out and was abandoned: {kind} of chunk {index} of file {file_id}", **_log_fields(job)
-        )
-        self._finish(job, (failed(job, DeadlinePassed("the job timed out; the disk may be hanging")),))
+    def _give_up(self, task: _Task) -> None:
+        """Abandon a task that hangs, and begin the next.  It is reported as failed, so that another server does it."""
+        del self._timers[task.key]
+        self._hanging[task.key] = self._running.pop(task.key)
+        fields = _log_fields(task.jobs[0])
+        _log.error("job {job} timed out and was abandoned: {kind} of chunk {index} of file {file_id}", **fields)
+        self._finish(task, _all_failed(task, DeadlinePassed("the job timed out; the disk may be hanging")))
 
-    def _finish(self, job: Job, results: tuple[JobResult, ...]) -> None:
-        self._results[key_of(job)] = results
-        self._sent.discard(key_of(job))
+    def _finish(self, task: _Task, results: Sequence[JobResult]) -> None:
+        """Keep a task's results for the leader, and queue the jobs that its run has left undone."""
+        for result in results:
+            self._results[key_of(result)] = (*self._results.get(key_of(result), ()), result)
+        if not self._stopped:
+            self._queue += (_Task((job,), task.issuer) for job in task.jobs if key_of(job) not in self._results)
+
+        self._sent.discard(task.key)
         if len(self._queue) <= LOW_QUEUE_LENGTH:
             self._ended()
         self._next()
 
-    async def _run(self, job: Job, issuer: Lineage) -> None:
-        try:
-            results = tuple(await self._perform(job, issuer))
-        except DFSError as error:
-            _log.warn("job {job} failed: {error}", job=job.job, error=error)
-            results = (failed(job, error),)
-        except Exception:  # noqa: BLE001 - a defect in one job must not end the others
-            _log.failure("job {job} failed", job=job.job)
-            results = (failed(job, InternalError("the job failed; see the node's log")),)
-        key = key_of(job)
-        if key in self._hanging:
-            del self._hanging[key]
-            _log.info("job {job} ended late: {kind} of chunk {index} of file {file_id}", **_log_fields(job))
+    async def _run(self, task: _Task) -> None:
+        results = await self._results_of(task)
+        if task.key in self._hanging:
+            del self._hanging[task.key]
+            _log.info("job {job} ended late: {kind} of chunk {index} of file {file_id}", **_log_fields(task.jobs[0]))
             self._next()
             return
-        del self._running[key]
-        timer = self._timers.pop(key, None)
+        del self._running[task.key]
+        timer = self._timers.pop(task.key, None)
         if timer is not None:
             timer.cancel()
-        if not results:  # nothing to report would never be taken, and stay for ever
-            results = (failed(job, InternalError("the job ended without a result")),)
-        self._finish(job, results)
+        self._finish(task, results)
+
+    async def _results_of(self, task: _Task) -> Sequence[JobResult]:
+        """Perform a task.  An error becomes the result of each of its jobs."""
+        first = task.jobs[0]
+        try:
+            if len(task.jobs) > 1:
+                return await self._perform_run(task.jobs)
+            results = await self._perform(first, task.issuer)
+        except DFSError as error:
+            _log.warn("job {job} failed: {error}", job=first.job, error=error)
+            return _all_failed(task, error)
+        except Exception:  # noqa: BLE001 - a defect in one job must not end the others
+            _log.failure("job {job} failed", job=first.job)
+            return _all_failed(task, InternalError("the job failed; see the node's log"))
+        # Nothing to report would never be taken, and stay for ever.
+        return results or _all_failed(task, InternalError("the job ended without a result"))
+
+
+def _all_failed(task: _Task, error: DFSError) -> list[JobResult]:
+    return [failed(job, error) for job in task.jobs]
 
 
 def timeout_of(job: Job) -> float:

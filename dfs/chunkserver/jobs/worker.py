@@ -16,6 +16,7 @@ from twisted.internet.defer import succeed
 from dfs.chunkserver.jobs.jobs import failed
 from dfs.chunkserver.jobs.recode import Recoding
 from dfs.chunkserver.jobs.remove import Remover
+from dfs.chunkserver.jobs.run import Run
 from dfs.chunkserver.store.handles import ReadHandle
 from dfs.chunkserver.store.local_copy import salvage
 from dfs.chunkserver.store.store import ChunkStore
@@ -77,6 +78,11 @@ class Worker:
             case JobKind.RECODE:
                 sent = partial(self.on_sent, job)
                 return [await Recoding(self._runtime, self._store, self._pool, self._number(), job, sent).run()]
+
+    async def perform_run(self, jobs: Sequence[Job]) -> Sequence[JobResult]:
+        """Do the jobs of a run together.  Those without a result have to be done alone.  Raises DFSError."""
+        sent = partial(self.on_sent, jobs[0])
+        return await Run(self._runtime, self._store, self._pool, self._number(), sent).perform(jobs)
 
     # ---- copy -------------------------------------------------------------------------------------
 

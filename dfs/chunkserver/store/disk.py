@@ -27,6 +27,7 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import MEDIA_ERRORS, DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
 from dfs.disk.probe import SOUND, SPIN_DOWN_INTERVAL, Condition, DiskState, DiskWatch, describe
+from dfs.disk.read_ahead import RecordReadAhead
 from dfs.disk.speed import LONG_SYNC, DiskSpeed
 from dfs.disk.watermarks import WatermarksOf
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaNotFound
@@ -42,6 +43,7 @@ class StoreDisk:
     """The store's access to its disk: it runs blocking calls on threads, and tracks failures and free space.
 
     :ivar files: the file system; its calls block.
+    :ivar read_ahead: follows the reads of packed replicas.
     :ivar watch: probes the disk while the server runs.
     :ivar speed: takes the times of these probes.
     :ivar on_failure: called with the reason when a call shows that the disk takes no more writes.
@@ -56,6 +58,7 @@ class StoreDisk:
         self.files = files
         self.layout = layout
         self.node = node
+        self.read_ahead = RecordReadAhead()
         self.watch: DiskWatch | None = None
         self.speed: DiskSpeed | None = None
         self._failed_sync = self._read_only = ""

@@ -1,4 +1,4 @@
-"""Group commit: work that arrives during a sync is made durable together by the next one.
+"""Group commit for segments: work that arrives during a sync is made durable together by the next one.
 
 A single piece of work does not wait; a thousand at once need one sync for as many as fit into MAX_GROUP_BYTES.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from attrs import define
 from twisted.internet.defer import Deferred, fail
@@ -16,7 +16,6 @@ from twisted.python.failure import Failure
 
 from dfs.chunkserver.files.segment_format import BODY
 from dfs.chunkserver.files.segment_writer import Exclusive, Mark, NewRecord, Outcome, Record, Work
-from dfs.chunkserver.files.writer import NewFile
 from dfs.disk.errors import DiskError
 from dfs.protocol.errors import Busy, DFSError
 
@@ -26,30 +25,28 @@ MAX_GROUP_BYTES = 4 << 20
 MAX_WAITING_BYTES = 64 << 20
 """Bytes that may wait for their turn; above it Busy."""
 
-_Work = TypeVar("_Work", bound=Work | NewFile)
 
-
-def weight(work: Work | NewFile) -> int:
+def weight(work: Work) -> int:
     """Estimate the bytes of memory that a piece of work holds."""
     match work:
         case NewRecord():
             return BODY + len(work.put.content)
         case Record():
             return BODY + len(work.body)
-        case Mark() | Exclusive() | NewFile():
+        case Mark() | Exclusive():
             return BODY
 
 
 @define
-class _Batch(Generic[_Work]):
+class _Batch:
     """Pieces of work that were added together, and share a sync."""
 
-    work: Sequence[_Work]
+    work: Sequence[Work]
     weight: int
     done: Deferred[list[Any]]
 
 
-class GroupSync(Generic[_Work]):
+class GroupSync:
     """Batches writes so that they share a sync (group commit).  One group at a time runs on a thread.
 
     :param run: calls ``perform`` with a group on a thread, for one outcome each; its Deferred fails where the whole
@@ -58,24 +55,24 @@ class GroupSync(Generic[_Work]):
     """
 
     def __init__(
-        self, run: Callable[[Sequence[_Work]], Deferred[Any]], translate: Callable[[DiskError], DFSError]
+        self, run: Callable[[Sequence[Work]], Deferred[Any]], translate: Callable[[DiskError], DFSError]
     ) -> None:
         self.syncs = 0
         self._run = run
         self._translate = translate
-        self._waiting: deque[_Batch[_Work]] = deque()
+        self._waiting: deque[_Batch] = deque()
         self._bytes = 0
         self._working = False
         self._gathering = 0
 
-    def add(self, work: _Work) -> Deferred[Any]:
+    def add(self, work: Work) -> Deferred[Any]:
         """
         Queue work for the next sync.  The Deferred fires with its outcome once it is durable, or fails with a DFSError.
         Raises Busy.
         """
         return self.add_all((work,)).addCallback(_only_outcome)
 
-    def add_all(self, work: Sequence[_Work]) -> Deferred[list[Any]]:
+    def add_all(self, work: Sequence[Work]) -> Deferred[list[Any]]:
         """
         Queue a batch for the next sync.  The Deferred fires with an outcome or a DFSError for each piece, and fails
         where the whole group has failed.  Raises Busy.
@@ -103,8 +100,8 @@ class GroupSync(Generic[_Work]):
             self._start_group()
 
     def _start_group(self) -> None:
-        group: list[_Batch[_Work]] = []
-        work: list[_Work] = []
+        group: list[_Batch] = []
+        work: list[Work] = []
         length = 0
         while self._waiting and length < MAX_GROUP_BYTES:
             batch = self._waiting.popleft()
@@ -121,7 +118,7 @@ class GroupSync(Generic[_Work]):
             running = fail()
         running.addBoth(self._group_ended, group)  # type: ignore[unused-awaitable]
 
-    def _group_ended(self, result: Sequence[Outcome] | Failure, group: Sequence[_Batch[_Work]]) -> None:
+    def _group_ended(self, result: Sequence[Outcome] | Failure, group: Sequence[_Batch]) -> None:
         """Deliver a finished group's outcomes to its batches, and start the next group.  What their callers add
         meanwhile goes into the next group.
         """

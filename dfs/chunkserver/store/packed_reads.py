@@ -15,6 +15,7 @@ from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.read_ahead import RecordReadAhead
 from dfs.protocol.digests import matches
 from dfs.protocol.errors import BadRequest, DFSError, DiskFailed, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.values import ChunkRef
@@ -29,7 +30,7 @@ async def get_batch(
 
     async def read(refs: Sequence[ChunkRef], limit: int) -> dict[ChunkRef, memoryview | DFSError]:
         wanted = [(ref, location) for ref in refs if (location := index.location(ref)) or index.get(ref)]
-        contents: list[memoryview | DFSError] = await disk.with_files(read_batch, wanted, limit)
+        contents: list[memoryview | DFSError] = await disk.with_files(read_batch, disk.read_ahead, wanted, limit)
         return {ref: content for (ref, _), content in zip(wanted, contents, strict=True)}
 
     found = await read(refs, limit)
@@ -47,7 +48,11 @@ async def get_batch(
 
 
 def read_batch(
-    disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, RecordLocation | None]], limit: int
+    disk: IDisk,
+    layout: Layout,
+    read_ahead: RecordReadAhead,
+    wanted: Sequence[tuple[ChunkRef, RecordLocation | None]],
+    limit: int,
 ) -> list[memoryview | DFSError]:
     """Read and verify whole small replicas, and return the bytes or an error for each.  Blocks.
 
@@ -70,6 +75,8 @@ def read_batch(
         else:
             limit -= len(content)
             found.append(content)
+            if location is not None:
+                read_ahead.note(disk, layout.segment(name_of(location.segment)), location.offset)
     return found
 
 

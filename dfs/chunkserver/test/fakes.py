@@ -132,6 +132,8 @@ class FaultyDisk:
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._disk, name)
+        if name.startswith("__"):
+            raise AttributeError(name)  # it provides none of the disk's further interfaces
 
         def call(path: str, *arguments: Any, **keywords: Any) -> Any:
             self.note(name, path)

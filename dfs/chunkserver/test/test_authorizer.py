@@ -10,6 +10,7 @@ from dfs.protocol.errors import Busy, Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.keys import Claim, ClaimKind, Protection
 from dfs.protocol.security.keys import KeyRing
+from dfs.protocol.security.partial_grants import RANGE_LENGTH, GrantedRange
 from dfs.protocol.values import Purpose, Role
 
 KEYS = KeyRing(b"k" * 32)
@@ -23,6 +24,21 @@ class GateTests(SynchronousTestCase):
     def setUp(self):
         self.clock = Clock()
         self.authorizer = Authorizer("chunk-1", KEYS, ClusterClock(), self.clock.seconds)
+
+    def test_partial_grant(self) -> None:
+        """It holds for its range, file and session, until it expires.  It never passes for a whole grant."""
+        grant = KEYS.sign_partial_read(TICKET.session, 1, 2000, GrantedRange(10, 20, 100))
+        self.assertNotIn(KEYS.check_partial_read(grant, TICKET.session, 1, 1999), grant.mac)
+        wider = evolve(grant, mac=GrantedRange(0, 20, 100).encode() + grant.mac[RANGE_LENGTH:])
+        for wrong in (
+            (wider, TICKET.session, 1, 0),
+            (grant, b"another session!", 1, 0),
+            (grant, TICKET.session, 2, 0),
+            (grant, TICKET.session, 1, 2000),
+        ):
+            self.assertRaises(Forbidden, KEYS.check_partial_read, *wrong)
+        for whole in grant, evolve(grant, expires_ms=2000):
+            self.assertRaises(Forbidden, KEYS.check_read, whole, TICKET.session, 1, 0)
 
     def test_grant_to_read(self):
         """It holds for one file and one session, until it expires (S43)."""

@@ -13,7 +13,7 @@ from dfs.chunkserver.files import startup
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.server import DRAIN_TIMEOUT, ChunkServer
 from dfs.chunkserver.store import saved
-from dfs.chunkserver.store.gathering import IDLE_TIMEOUT
+from dfs.chunkserver.store.write_queue import IDLE_TIMEOUT
 from dfs.chunkserver.test.fakes import ENDED, blocks_of, content_of, held_by, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
 from dfs.chunkserver.transfer.send import copy_request

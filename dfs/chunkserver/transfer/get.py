@@ -16,12 +16,14 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.files.reader import WantedRange, covering
 from dfs.chunkserver.store.handles import ReadHandle
+from dfs.chunkserver.store.run_reads import sound_replicas
 from dfs.chunkserver.store.store import ChunkStore
+from dfs.chunkserver.transfer.blinding import Blinding
 from dfs.chunkserver.transfer.put_batch import refusal_of
-from dfs.chunkserver.transfer.send import Sender
+from dfs.chunkserver.transfer.send import Sender, Source
 from dfs.chunkserver.transfer.traffic import ClientTraffic
 from dfs.protocol.blocks import cut_blocks
-from dfs.protocol.errors import BadRequest, Busy, DFSError, InternalError
+from dfs.protocol.errors import BadRequest, Busy, DFSError, InternalError, Unavailable
 from dfs.protocol.interfaces import IOutgoingStream
 from dfs.protocol.limits import MAX_BATCH
 from dfs.protocol.messages import ChunkHead, ChunksHead, FoundChunk, GetChunk, GetChunks
@@ -69,9 +71,14 @@ class Gets:
     def clients(self) -> int:
         return len(self) - self._hosts[SERVERS]
 
-    async def open(self, request: GetChunk, stream: IOutgoingStream, host: str) -> ChunkHead:
+    async def open(
+        self, request: GetChunk, stream: IOutgoingStream, host: str, blinding: Blinding | None = None
+    ) -> ChunkHead:
         """Open a replica for a read, and return its header.  The blocks follow from the next turn of the reactor on.
-        ``host`` is the reader's address.  Raises ReplicaNotFound, ReplicaCorrupt, BadRequest, Busy, DiskFailed.
+        ``host`` is the reader's address.  Raises ReplicaNotFound, ReplicaCorrupt, BadRequest, Busy, DiskFailed,
+        Forbidden.
+
+        :param blinding: if the reader's grant opens only a range of the chunk.
         """
         self._check_capacity(host)
         ref = ChunkRef(request.file_id, request.index, request.generation)
@@ -84,15 +91,19 @@ class Gets:
             self._leave(host)
             raise
         footer = reading.footer
-        if request.offset + request.length > footer.length:
+        try:
+            if request.offset + request.length > footer.length:
+                raise BadRequest(
+                    f"the read ends at byte {request.offset + request.length}, but the chunk has only {footer.length}"
+                )
+            source = reading if blinding is None else blinding.source(request, reading, footer.length)
+        except DFSError:
             reading.close()
             self._leave(host)
-            raise BadRequest(
-                f"the read ends at byte {request.offset + request.length}, but the chunk has only {footer.length}"
-            )
+            raise
         start, end = covering(request.offset, request.length, footer.length)
-        sha256 = footer.sha256 if (start, end) == (0, footer.length) else b""
-        self._clock.callLater(0, self._start, reading, start, end, sha256, stream, host)
+        sha256 = footer.sha256 if (start, end) == (0, footer.length) and blinding is None else b""
+        self._clock.callLater(0, self._start, reading, source, start, end, sha256, stream, host)
         return ChunkHead(footer.length, footer.sha256)
 
     async def open_many(self, request: GetChunks, stream: IOutgoingStream, host: str) -> ChunksHead:
@@ -103,7 +114,7 @@ class Gets:
         self._hosts[host] += 1
         try:
             refs = [ChunkRef(each.file_id, each.index, each.generation) for each in request.chunks]
-            found = await self._store.get_small(refs, MAX_BATCH)
+            found = await (self._read_for_run(refs) if host == SERVERS else self._store.get_small(refs, MAX_BATCH))
         except BaseException:
             self._leave(host)
             raise
@@ -115,6 +126,12 @@ class Gets:
                 for each in found
             )
         )
+
+    async def _read_for_run(self, refs: list[ChunkRef]) -> list[memoryview | DFSError]:
+        """Read the small shards from which another server rebuilds a run.  It asks for a refused one again, alone."""
+        sound = await sound_replicas(self._store, refs)
+        refusal = Unavailable("the shard cannot be read together with others")
+        return [memoryview(sound[ref].content) if ref in sound else refusal for ref in refs]
 
     def _send_batch(self, contents: list[memoryview], stream: IOutgoingStream, host: str) -> None:
         """Send the bytes of a batch of small chunks, and end the stream.  A batch fits into the transport's buffer, so
@@ -148,17 +165,31 @@ class Gets:
             del self._hosts[host]
 
     def _start(
-        self, source: ReadHandle, start: int, end: int, sha256: bytes, stream: IOutgoingStream, host: str
+        self,
+        reading: ReadHandle,
+        source: Source,
+        start: int,
+        end: int,
+        sha256: bytes,
+        stream: IOutgoingStream,
+        host: str,
     ) -> None:
         """Start sending the range from ``start`` to ``end``.  The stream ends with ``sha256``."""
-        self._running[source] = None
-        running = self._run(source, start, end, sha256, stream, host)
+        self._running[reading] = None
+        running = self._run(reading, source, start, end, sha256, stream, host)
         task = Deferred.fromCoroutine(running).addBoth(lambda _: self._ended(host, stream))
-        if source in self._running:
-            self._running[source] = task
+        if reading in self._running:
+            self._running[reading] = task
 
     async def _run(
-        self, source: ReadHandle, start: int, end: int, sha256: bytes, stream: IOutgoingStream, host: str
+        self,
+        reading: ReadHandle,
+        source: Source,
+        start: int,
+        end: int,
+        sha256: bytes,
+        stream: IOutgoingStream,
+        host: str,
     ) -> None:
         try:
             with _aborting(stream):
@@ -166,5 +197,5 @@ class Gets:
                 self.traffic.count(end - start, host != SERVERS)
                 stream.end(end - start, sha256)
         finally:
-            del self._running[source]
-            source.close()
+            del self._running[reading]
+            reading.close()

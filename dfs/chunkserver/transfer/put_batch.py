@@ -32,6 +32,7 @@ from dfs.protocol.messages import (
     HeldReplica,
     PutChunks,
     Refusal,
+    RunPiece,
     SmallChunk,
 )
 from dfs.protocol.values import ChunkRef, Description, Label
@@ -42,7 +43,21 @@ def refusal_of(error: DFSError) -> Refusal:
     return Refusal(error.code, error.message[:500], error.hint[:250])
 
 
-def split(chunks: Sequence[SmallChunk], received: Sequence[memoryview]) -> list[list[memoryview]]:
+async def receive_all(blocks: BlockQueue, length: int) -> list[memoryview]:
+    """Wait for all bytes of a batch.  Raises BadRequest unless they have this length, and the put's error."""
+    received = 0
+    last = False
+    pieces: list[memoryview] = []
+    while not last:
+        batch, last = await blocks.read()
+        pieces += [piece for block in batch for piece in block.pieces]
+        received += sum(block.length for block in batch)
+        if received > length or (last and received < length):
+            raise BadRequest(f"a batch of {length} bytes came with {received}")
+    return pieces
+
+
+def split(chunks: Sequence[SmallChunk | RunPiece], received: Sequence[memoryview]) -> list[list[memoryview]]:
     """Split the received bytes of a batch into its chunks, without copying.  Returns a list of views for each chunk."""
     views = iter(received)
     rest = memoryview(b"")
@@ -112,24 +127,12 @@ class BatchPayload:
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
         chunks = self.request.chunks
-        puts = list(map(_small_put, self._replicas, chunks, split(chunks, await self._receive(blocks))))
+        contents = split(chunks, await receive_all(blocks, self.length or 0))
+        puts = list(map(_small_put, self._replicas, chunks, contents))
         if self._hashes and (medium := [put for put in puts if not put.hashes]):
             await self._services.runtime.threads.run(compare_hashes, medium)
         forward_end()
         return await self._services.store.put_small(puts)
-
-    async def _receive(self, blocks: BlockQueue) -> list[memoryview]:
-        length = self.length or 0
-        received = 0
-        last = False
-        pieces: list[memoryview] = []
-        while not last:
-            batch, last = await blocks.read()
-            pieces += [piece for block in batch for piece in block.pieces]
-            received += sum(block.length for block in batch)
-            if received > length or (last and received < length):
-                raise BadRequest(f"a batch of {length} bytes came with {received}")
-        return pieces
 
     def forwarded(self, position: int) -> PutChunks:
         return evolve(self.request, position=position)

@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.clock import MAX_FREE_RUN_MS, ClusterClock
-from dfs.chunkserver.jobs.jobs import MAX_ACCEPTED_JOBS, MAX_HANGING, VERIFY_TIMEOUT, JobQueue
+from dfs.chunkserver.jobs.jobs import MAX_ACCEPTED_JOBS, MAX_HANGING, VERIFY_TIMEOUT, JobQueue, failed
 from dfs.metaserver.leader.grants import VALID_MS
 from dfs.protocol.errors import DeadlinePassed, InternalError, NoSpace
 from dfs.protocol.lineage import Lineage
@@ -26,9 +26,10 @@ def job(number: int, index: int = 0) -> Job:
 class JobsTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.began: list[tuple[Job, Deferred[None]]] = []
+        self.runs: list[tuple[Sequence[Job], Deferred[Sequence[JobResult]]]] = []
         self.beats = 0
         self.clock = Clock()
-        self.jobs = JobQueue(self.clock, self.perform, 2, self.beat)
+        self.jobs = JobQueue(self.clock, self.perform, self.perform_run, 2, self.beat)
 
     def beat(self) -> None:
         self.beats += 1
@@ -38,6 +39,10 @@ class JobsTests(SynchronousTestCase):
         self.began.append((job, going))
         await going
         return [JobResult(job.job, job.kind, job.file_id, job.index, job.generation, NodeNumber(1), 5, 0, "")]
+
+    def perform_run(self, jobs: Sequence[Job]) -> Deferred[Sequence[JobResult]]:
+        self.runs.append((jobs, Deferred()))
+        return self.runs[-1][1]
 
     def numbers(self) -> list[int]:
         return [one.job for one, _ in self.began]
@@ -59,6 +64,27 @@ class JobsTests(SynchronousTestCase):
         self.assertEqual((self.numbers(), self.jobs.results(10)), ([0, 1, 2], ()))
         self.began[0][1].callback(None)
         self.assertEqual(self.numbers(), [0, 1, 2])
+
+    def test_run(self) -> None:
+        """The jobs of a run take one slot.  Those that it leaves undone run alone, and so does a run of one."""
+        run = [evolve(job(number), run=1) for number in (1, 2, 3)]
+        self.jobs.accept([*run, evolve(job(4), run=4), job(5)], Lineage())
+        self.jobs.accept(run[1:], Lineage())
+        ((together, going),) = self.runs
+        self.assertEqual((list(together), self.numbers(), sorted(self.jobs.running)), (run, [4], [1, 2, 3, 4, 5]))
+
+        going.callback([failed(each, NoSpace("full")) for each in run[1:]])
+        self.began[0][1].callback(None)
+        self.assertEqual(([one.job for one in self.jobs.results(10)], self.numbers()), ([2, 3, 4], [4, 5, 1]))
+
+    def test_run_fails(self) -> None:
+        """Each job of a run that fails or hangs is reported.  A hanging run counts once, so other jobs still begin."""
+        self.jobs.accept([evolve(job(number), run=1 + number // 8 * 8) for number in range(16)], Lineage())
+        self.runs[0][1].errback(NoSpace("full"))
+        self.clock.advance(VERIFY_TIMEOUT)
+        self.assertEqual([one.code for one in self.jobs.results(99)], [NoSpace.code] * 8 + [DeadlinePassed.code] * 8)
+        self.jobs.accept([job(20)], Lineage())
+        self.assertEqual((self.jobs.hanging, self.numbers()), (1, [20]))
 
     def test_hanging_jobs(self) -> None:
         """S12, S23: a job that hangs is reported as failed in time and its place goes to the next; with too many that
@@ -89,7 +115,7 @@ class JobsTests(SynchronousTestCase):
         async def perform(job: Job, issuer: Lineage) -> Sequence[JobResult]:
             return []
 
-        jobs = JobQueue(self.clock, perform, 2, self.beat)
+        jobs = JobQueue(self.clock, perform, self.perform_run, 2, self.beat)
         jobs.accept([job(1)], Lineage())
         (result,) = jobs.results(10)
         self.assertEqual((result.job, result.code), (1, InternalError.code))

@@ -360,11 +360,9 @@ class KillThenCutTests(SynchronousTestCase):
         threads.held = True
         ends = [Deferred.fromCoroutine(each.finish([], len(CONTENT), sha256_of(CONTENT))) for each in writings]
         threads.waiting.pop(0)()  # numbers are reserved
-        finishes = threads.waiting
-        self.assertEqual(len(finishes), 2)
         disk.inject("sync", f"{ROOT}/chunks")
-        threads.release()
-        threads.release()  # the failed put removes what it wrote
+        while threads.waiting:
+            threads.release()
         for end in ends:
             self.failureResultOf(end, DiskFailed)
         self.flushLoggedErrors()

@@ -8,12 +8,14 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.errors import CorruptPiece, Unreadable
+from dfs.chunkserver.files.reader import WantedRange
 from dfs.chunkserver.files.segment_format import PAGE
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.test.fakes import ENDED, InlineThreads, fake_runtime
 from dfs.chunkserver.test.packed import PACK, PackedCase, bytes_of, ref, small
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.disk.errors import DiskError, DiskFull
+from dfs.disk.test.test_read_ahead import watch_read_ahead
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaCorrupt
 
 MAX_READ_BYTES = 1 << 20
@@ -38,6 +40,21 @@ class SmallReadTests(PackedCase):
 
     def got(self, *file_ids: int, limit: int = MAX_READ_BYTES) -> list[bytes | type[DFSError]]:
         return [told_apart(each) for each in self.successResultOf(self.get(*file_ids, limit=limit))]
+
+    def test_batches_read_ahead(self) -> None:
+        """Batches that go forward in a segment have it read ahead."""
+        fetched = watch_read_ahead(self)
+        self.assertEqual(self.got(1, 2) + self.got(3, 4), [bytes_of(file_id) for file_id in (1, 2, 3, 4)])
+        self.assertEqual(len(fetched), 1)
+
+    def test_single_reads_read_ahead(self) -> None:
+        """Single reads do so too, unless they are to bypass the cache."""
+        fetched = watch_read_ahead(self)
+        for from_disk, expected in (True, 0), (False, 1):
+            for file_id in 1, 2, 3, 4:
+                opening = self.store.open_reader(ref(file_id), WantedRange(0, 1, from_disk=from_disk))
+                self.successResultOf(Deferred.fromCoroutine(opening))
+            self.assertEqual(len(fetched), expected)
 
     def test_bad_ones_are_told(self) -> None:
         """A replica that is found bad in a batch is set aside and told, as one that is read alone; the reader has the

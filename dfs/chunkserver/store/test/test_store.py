@@ -281,12 +281,14 @@ class NumberTests(StoreCase):
         self.put(ChunkRef(FileId(1), 0, Generation(1)))
         before = self.store.numbers.as_of
         self.threads.held = True
-        refs = [ChunkRef(FileId(2), index, Generation(1)) for index in range(2)]
-        results = [Deferred.fromCoroutine(put(self.store, ref, CONTENT)) for ref in refs]
+        results: list[Deferred[object]] = [Deferred.fromCoroutine(put(self.store, REF, CONTENT))]
+        self.threads.release()  # the bytes are written, and the add has its number
+        results.append(Deferred.fromCoroutine(self.store.delete(ChunkRef(FileId(1), 0, Generation(1)), ENDED)))
         self.threads.waiting.pop()()
-        self.assertIsNotNone(self.store.index.get(refs[1]))
+        self.assertTrue(results[1].called)
         self.assertEqual(self.store.numbers.as_of, before)
-        self.threads.release()
+        while self.threads.waiting:
+            self.threads.release()
         self.assertEqual(self.store.numbers.as_of, before + 2)
         for result in results:
             self.successResultOf(result)
