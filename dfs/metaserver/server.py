@@ -7,6 +7,7 @@ for good: it answers nothing more, and ``on_fatal`` is called with a message tha
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
@@ -23,6 +24,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.disk.probe import Condition, DiskState
 from dfs.kv.errors import StoreCorrupt, StoreError
+from dfs.kv.warming import Warmer
 from dfs.metaserver import lineage_file
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -144,6 +146,7 @@ class MetaServer(Service):
         self._lock = await executor.run(lock_folder, self._disk, config.folder)
         await executor.run(self.rings.load)
         self._machine = machine = await executor.run(open_machine, config, self._disk)
+        machine.warmer = Warmer(self._runtime.memory, self._runtime.pages_read)
         await executor.run(lineage_file.follow, self._disk, config.folder, machine)
         await self._own_tables.prepare(executor, machine)
 
@@ -382,7 +385,11 @@ class MetaServer(Service):
     def _end_removed(self) -> None:
         if self.stopped:
             return
-        self._fatal(Failure(Removed(f"it was removed from the cluster by `dfs meta remove --name {self.config.node}`")))
+        self._fatal(
+            Failure(
+                Removed(f"it was removed from the cluster by `dfs meta remove --name {shlex.quote(self.config.node)}`")
+            )
+        )
 
     def _foreign(self, message: str) -> None:
         """Stop the server, because the other members know it by a different folder."""
@@ -410,7 +417,7 @@ class MetaServer(Service):
         """The reason why another member had better lead, or "" if there is none."""
         if is_witness(disk_of(services.config.node)):
             return "it is a witness"
-        if is_own_disk_slow(self._own_disk, services.roster, services.seconds()):
+        if is_own_disk_slow(self._own_disk, services.roster):
             return "its disk is slow"
         return ""
 

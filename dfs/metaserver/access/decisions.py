@@ -235,12 +235,15 @@ def _by_content(store: IKeyValueStore, name: str, content: int, actions: int) ->
     shows it.  Its own tags mean nothing.
 
     Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives no
-    right to read it, except to the version that a reader opened before an append.  Other content can only be looked
-    up, with tags that are not known.
+    right to read it, except to the version that a reader opened before an append, which the file still shows
+    whole.  Other content can only be looked up, with tags that are not known.
     """
     file = schema.FILES.get(store, queries.named(store, name) or 0)
-    if file is not None and file.extents and file.size and queries.extent(store, file.extents, 0).content == content:
-        return tagged(name, file.properties)
+    if file is not None and file.extents and file.size:
+        first = queries.extent(store, file.extents, 0)
+        is_whole = min(first.length, file.size) == queries.readable_file(store, content).size
+        if first.content == content and (is_whole or actions != GET):
+            return tagged(name, file.properties)
     return None if actions == GET else name
 
 

@@ -3,21 +3,26 @@ chunk servers.
 
 The guard has let the request pass.  Each chunk that the answer locates gets a grant to read, and each grant to write is
 bound to the session.  In an open cluster the latter stay as they are, because its chunk servers ask for no login.
+
+Invariant: a read grant opens only bytes that its holder may read by some name (doc/adr/partial-grants.md).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import chain, repeat
 from typing import Any
 
 from dfs.codec.record import evolve
 from dfs.metaserver.access.decisions import resolve
 from dfs.metaserver.services import Services
+from dfs.metaserver.tables import queries
 from dfs.protocol import messages as m
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.rights import GET, Chunks
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.credentials import bound, session_of
+from dfs.protocol.security.partial_grants import NO_END, GrantedRange
 from dfs.protocol.values import FileId
 
 READ_VALID_MS = 600_000
@@ -35,20 +40,24 @@ class SessionGrants:
         self._services = services
         self._now_ms = now_ms
 
-    async def add(self, peer: PeerInfo, user: Principal, request: Any, answer: object) -> Any:
+    async def add(self, peer: PeerInfo, user: Principal, request: Any, answer: object, is_relayed: bool) -> Any:
         """The answer with read grants added, and its write grants bound to the peer's session.
 
         :param user: whose rights count; the peer may be a gateway.
+        :param is_relayed: the peer is a gateway that asks for the user.  It keeps the grants, and may read any file.
         """
         if not peer.user or isinstance(answer, m.FileInfo):  # the commonest answer has no chunks
             return answer
         session = session_of(peer.user, peer.incarnation)
         if isinstance(answer, m.ChunkPageAt):
-            return evolve(answer, answer=await self.add(peer, user, request.request, answer.answer))
+            return evolve(answer, answer=await self.add(peer, user, request.request, answer.answer, is_relayed))
         if isinstance(answer, m.ChunkPage) and not await self._may_read(user, request):
             return answer
-        answer = self._readable(session, request, answer)
-        return _bind_writes(session, answer) if self._services.machine.accounts.protected else answer
+
+        is_protected = self._services.machine.accounts.protected
+        reads_all = is_relayed or user.admin or user.gateway or not is_protected
+        answer = self._readable(session, request, answer, [] if reads_all else await self._ranges(request, answer))
+        return _bind_writes(session, answer) if is_protected else answer
 
     async def _may_read(self, user: Principal, request: m.ListChunks) -> bool:
         """Whether the user may read the chunks that the request lists.  The right to write suffices to list the chunks
@@ -60,9 +69,43 @@ class SessionGrants:
         needs, _ = await self._services.database.read_stale(resolve, user, [need], False)
         return bool(needs) and user.allows(GET, needs[0][1])
 
-    def _readable(self, session: bytes, request: Any, answer: object) -> object:
-        def granted(chunks: tuple[Any, ...], file_id: FileId) -> tuple[Any, ...]:
-            grant = self._services.keys.sign_read(session, file_id, self._now_ms() + READ_VALID_MS)
+    async def _ranges(self, request: Any, answer: object) -> list[GrantedRange | None]:
+        """For each extent that the answer locates, the range of its content that the file shows, or None for all of it.
+        Raises FileNotFound.
+        """
+        match answer:
+            case m.ChunkPage() if request.shown_by is not None:
+                return [await self._range_at(request.shown_by.file_id, request.shown_by.offset)]
+            case m.ExtentPage(extents=extents):
+                file_id = request.file_id
+            case m.RangeOpened(info=info) if not info.count:
+                file_id = info.file_id
+                extents = tuple(each.extent for each in answer.extents)
+            case _:
+                return []
+        ranges = [_range_shown(extent) for extent in extents]
+        if extents and extents[0].start and extents[0].offset:  # the answer may begin within an extent
+            ranges[0] = await self._range_at(file_id, extents[0].start)
+        return ranges
+
+    async def _range_at(self, file_id: FileId, offset: int) -> GrantedRange | None:
+        return _range_shown(await self._services.database.read_stale(queries.whole_extent, file_id, offset))
+
+    def _readable(self, session: bytes, request: Any, answer: object, ranges: Iterable[GrantedRange | None]) -> object:
+        """The answer with a read grant in each chunk.
+
+        :param ranges: to which the grants are limited, in the order of the answer's extents.
+        """
+        keys = self._services.keys
+        outdated = self._services.roster.outdated
+        limits = chain(ranges, repeat(None))
+
+        def granted(chunks: tuple[Any, ...], file_id: FileId, limit: GrantedRange | None = None) -> tuple[Any, ...]:
+            expires_ms = self._now_ms() + READ_VALID_MS
+            if limit is None or (outdated and any(each.node in outdated for chunk in chunks for each in chunk.holders)):
+                grant = keys.sign_read(session, file_id, expires_ms)
+            else:
+                grant = keys.sign_partial_read(session, file_id, expires_ms, limit)
             return tuple([evolve(chunk, grant=grant) for chunk in chunks])
 
         def opened(file: m.OpenedFile) -> m.OpenedFile:
@@ -70,25 +113,36 @@ class SessionGrants:
                 return file
             return m.OpenedFile(file.info, *granted((file.chunk,), file.info.file_id))
 
-        def located_extent(extent: m.Extent) -> m.Extent:
+        def listed_extent(extent: m.Extent, limit: GrantedRange | None) -> m.Extent:
             if extent.chunk is None:
                 return extent
-            return evolve(extent, chunk=granted((extent.chunk,), extent.content.file_id)[0])
+            return evolve(extent, chunk=granted((extent.chunk,), extent.content.file_id, limit)[0])
+
+        def located_extent(located: m.LocatedExtent, limit: GrantedRange | None) -> m.LocatedExtent:
+            return evolve(located, chunks=granted(located.chunks, located.extent.content.file_id, limit))
 
         match answer:
             case m.ExtentPage():
-                return m.ExtentPage(tuple(map(located_extent, answer.extents)))
+                return m.ExtentPage(tuple(map(listed_extent, answer.extents, limits)))
             case m.ChunkPage():
-                return evolve(answer, chunks=granted(answer.chunks, request.file_id))
+                return evolve(answer, chunks=granted(answer.chunks, request.file_id, next(limits)))
             case m.FilesOpened():
                 return evolve(answer, files=tuple(map(opened, answer.files)))
-            case m.RangeOpened(extents=located):
-                extents = (evolve(each, chunks=granted(each.chunks, each.extent.content.file_id)) for each in located)
-                return evolve(answer, extents=tuple(extents))
+            case m.RangeOpened():
+                return evolve(answer, extents=tuple(map(located_extent, answer.extents, limits)))
             case m.SurveyPage():
                 files = (evolve(file, chunks=granted(file.chunks, file.info.file_id)) for file in answer.files)
                 return evolve(answer, files=tuple(files))
         return answer
+
+
+def _range_shown(extent: m.Extent) -> GrantedRange | None:
+    """The range of its content that an extent shows, or None if that is all of it."""
+    content = extent.content
+    if extent.length == content.size:
+        return None
+    end = extent.offset + extent.length
+    return GrantedRange(extent.offset, NO_END if end == content.size else end, content.chunk_size)
 
 
 def _bind_writes(session: bytes, answer: object) -> object:

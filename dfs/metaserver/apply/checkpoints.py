@@ -11,6 +11,7 @@ a state that it was not written in.  A record that rots on disk and is never tou
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
 from dfs.codec.record import record
@@ -81,7 +82,7 @@ class Difference:
                 f"the metadata of {odd} differs at log entry {self.index}, and no majority tells which is right: "
                 "stop all uploads, and keep the disks as they are"
             )
-        removals = " and ".join(f"`dfs meta remove --name {name}`" for name in self.odd)
+        removals = " and ".join(f"`dfs meta remove --name {shlex.quote(name)}`" for name in self.odd)
         return (
             f"{odd} {'has' if len(self.odd) == 1 else 'have'} other metadata than {' and '.join(self.others)} "
             f"at log entry {self.index}: run {removals} to go on with that of the majority"

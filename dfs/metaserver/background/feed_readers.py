@@ -5,6 +5,8 @@ A mirror's name often tells its folder, so only those who may list that are show
 
 from __future__ import annotations
 
+import shlex
+
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.clock import age_ms
 from dfs.metaserver.tables.mirrors import failing_since, list_mirrors
@@ -63,13 +65,13 @@ def _unsafe(found: MirrorLag) -> str:
         return (
             f"the backup {name} is not encrypted, so whoever holds its target can read every file. "
             "Add an encrypted one with `dfs mirror add NAME --all --to TARGET`, and then remove this one. "
-            f"To keep it as it is, run `dfs mirror change {name} --no-encrypt`"
+            f"To keep it as it is, run `dfs mirror change {shlex.quote(name)} --no-encrypt`"
         )
     if report.keeps_past is False and not details.accepts_no_history:
         remedy = "Schedule snapshots there" if report.target.startswith("dfs:") else "Turn on the bucket's versioning"
         return (
             f"the target of the backup {name} keeps no history, so a file that is overwritten here is lost there too. "
-            f"{remedy}. To keep it as it is, run `dfs mirror change {name} --no-history`"
+            f"{remedy}. To keep it as it is, run `dfs mirror change {shlex.quote(name)} --no-history`"
         )
     return ""
 
@@ -85,12 +87,12 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
         return (
             f"the mirror {name} holds deletes back, because most of {what} is gone, or because a file that cannot be "
             "read was deleted or replaced; bring the files back with `dfs undo` or `dfs mirror restore`, "
-            f"or run `dfs mirror confirm {name} --count {held}` to delete them at the target too"
+            f"or run `dfs mirror confirm {shlex.quote(name)} --count {held:d}` to delete them at the target too"
         )
 
     # A disk may be away for long, so its mirror has a late alarm.  One that is there and fails gets an early one.
-    disk = found.details.disk if mirror.report.target.startswith("/") else RemovableState.UNKNOWN
-    is_plugged_in = disk in (RemovableState.WRITING, RemovableState.SAFE_TO_UNPLUG)
+    disk = found.details.disk if mirror.report.target.startswith("/") else None
+    is_plugged_in = disk not in (None, RemovableState.ABSENT)
     failure_ms = min(mirror.alarm_ms, DEFAULT_ALARM_MS) if is_plugged_in else mirror.alarm_ms
     if failing_ms > failure_ms:
         limit = format_duration(failure_ms / 1000)
@@ -101,13 +103,14 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
         runner = f"`dfs serve` on {machine}" if (machine := found.details.machine) else "`dfs mirror run`"
         todo = f"check that {runner} is running, and see `dfs mirror list`"
         if disk is RemovableState.ABSENT:
-            todo = f"plug its disk in and mount it, or run `dfs mirror remove {name}` if that disk is gone for good"
+            word = shlex.quote(name)
+            todo = f"plug its disk in and mount it, or run `dfs mirror remove {word}` if that disk is gone for good"
         return f"the mirror {name} {what}; {todo}; {HOLDS_SPACE}"
     if (test := found.details.test) and test.wrong:
         return f"a test of the mirror {name} has found missing or damaged files at its target"
     if mirror.report.refused:
         return (
-            f"the mirror {name} cannot copy or delete some files; `dfs mirror check {name}` names them, "
+            f"the mirror {name} cannot copy or delete some files; `dfs mirror check {shlex.quote(name)}` names them, "
             "and the mirror's log says why (for the service: `sudo journalctl -u dfs`)"
         )
     return ""

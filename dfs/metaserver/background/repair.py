@@ -84,12 +84,13 @@ def _order(leader: Leader, copy: Copy) -> None:
 
     kind = JobKind.RESTORE if copy.is_restore else JobKind.COPY
     where = chunk.file_id, chunk.index, chunk.generation
-    grant = leader.grants.sign(GrantKind.COPY, *where, spread=Spread((target,), 1))
-    job = make_job(copy.job, kind, *where, chunk.length, chunk.sha256, (target,), grant)
     if copy.is_rebuild:
         job = _rebuild(leader, copy)
+    else:
+        grant = leader.grants.sign(GrantKind.COPY, *where, spread=Spread((target,), 1))
+        job = make_job(copy.job, kind, *where, chunk.length, chunk.sha256, (target,), grant, run=copy.run)
     if not copy.is_restore:
-        services.roster.promise((copy.target,), chunk.length)
+        services.roster.promise((copy.target,), chunk.length, copy.takes_stream)
     leader.jobs.put(copy.source, job, now + copy.seconds)
 
 
@@ -106,4 +107,4 @@ def _rebuild(leader: Leader, copy: Copy) -> Job:
     whole = shard.coded.record
     recode = Recode(sources, (output,), shard.scheme.parity)
     where = shard.file_id, chunk_of(shard.index), shard.generation
-    return make_job(copy.job, JobKind.RECODE, *where, whole.length, whole.sha256, recode=recode)
+    return make_job(copy.job, JobKind.RECODE, *where, whole.length, whole.sha256, recode=recode, run=copy.run)

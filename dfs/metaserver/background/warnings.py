@@ -88,6 +88,11 @@ def _shortages(leader: Leader) -> dict[str, str]:
     return {report.host: report.shortage for report in _reports(leader) if report.shortage}
 
 
+def _lost_addresses(leader: Leader) -> dict[str, str]:
+    hosts = (report.host for report in _reports(leader) if report.lacks_address)
+    return {host: f"the machine that advertises {host} does not have that address now" for host in hosts}
+
+
 def _split_brains(leader: Leader) -> dict[str, str]:
     return {
         report.stray: f"{report.stray} runs a separate copy of this cluster, without the disks of {report.host}"
@@ -123,6 +128,7 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.FAILED_START: partial(_failed_starts, is_read_only=False),
     ProblemKind.READ_ONLY_MOUNT: partial(_failed_starts, is_read_only=True),
     ProblemKind.MEMORY: _shortages,
+    ProblemKind.LOST_ADDRESS: _lost_addresses,
     ProblemKind.SPLIT_BRAIN: _split_brains,
     ProblemKind.WEAK_DENY: lambda leader: weak_denials(leader.services.machine.bucket_denials),
 }

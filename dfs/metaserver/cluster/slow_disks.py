@@ -139,28 +139,32 @@ class SlowDisks:
         case.since = case.told = None
 
 
-def sync_times(roster: Roster, now: float) -> dict[int, float]:
-    """The sync times of the disks that work and have told theirs, in seconds by node."""
+def last_sync_times(roster: Roster) -> dict[int, float]:
+    """The sync times that sound disks have told last, however long ago, in seconds by node."""
     return {
         number: entry.sync_us / 1e6
         for number in roster.numbers()
-        if (entry := roster.entry(number))
-        and entry.sync_us
-        and entry.disk_state is DiskState.SOUND
-        and roster.opinion(number, now) not in (NodeState.SUSPECT, NodeState.DEAD)
+        if (entry := roster.entry(number)) and entry.sync_us and entry.disk_state is DiskState.SOUND
     }
 
 
-def is_own_disk_slow(own_disk: OwnDisk, roster: Roster, now: float) -> bool:
+def sync_times(roster: Roster, now: float) -> dict[int, float]:
+    """The sync times of the disks that work and have told theirs, in seconds by node."""
+    silent = NodeState.SUSPECT, NodeState.DEAD
+    return {node: time for node, time in last_sync_times(roster).items() if roster.opinion(node, now) not in silent}
+
+
+def is_own_disk_slow(own_disk: OwnDisk, roster: Roster) -> bool:
     """Whether this metadata server's disk stands out beside the chunk servers' disks.
 
-    The member may share its disk with one of them, so the longest of their times is left out.
+    The member may share its disk with one of them, so the longest of their times is left out.  Silent disks count too,
+    because heartbeats wait for a slow leader.  With nothing to compare, a long sync time is enough.
     """
     sync_time = own_disk.sync_time()
     if sync_time < LONG_SYNC:
         return False
-    times = sync_times(roster, now)
-    return stands_out(sync_time, usual_time(sorted(times.values()), math.inf))
+    usual = usual_time(sorted(last_sync_times(roster).values()), math.inf)
+    return usual == math.inf or stands_out(sync_time, usual)
 
 
 def review_disks(disks: SlowDisks, roster: Roster, alarms: Alarms, member: str, own_disk: OwnDisk, now: float) -> None:

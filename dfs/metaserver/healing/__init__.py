@@ -9,6 +9,7 @@
       choice.py            what a chunk needs; source and target of its next copy
       idle_nodes.py        which nodes may take part in a copy now
       streams.py           how many copies each node takes part in; rate_limit.py: and how fast
+      runs.py              small chunks that are copied together
       broken_links.py      pairs of nodes that do not reach one another
       pending.py           copies under way; retries.py: those that failed
       unplaceable.py       chunks that are lost, or have no place

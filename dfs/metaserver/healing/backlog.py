@@ -127,6 +127,11 @@ class Backlog:
         keys = islice((key for urgency in sorted(self._all) if urgency <= upto for key in self._all[urgency]), limit)
         return [self._entries[key] for key in keys if not any(n in idle for n in self._entries[key].holders)]
 
+    def first_at(self, node: int, urgency: int, limit: int) -> list[tuple[Key, ChunkCopies]]:
+        """The ``limit`` longest waiting chunks of this urgency of which the node could be the source."""
+        queue = self._of_source.get(node, {}).get(urgency, ())
+        return [(key, self._entries[key].chunk) for key in islice(queue, limit)]
+
     def postpone(self, key: Key) -> None:
         """Move a chunk that cannot be copied now behind the others of its urgency."""
         entry = self._entries.get(key)

@@ -124,6 +124,20 @@ class CopyChoice:
             return (found[0], "") if self._is_better(found[0]) else (None, NO_BETTER_PLACE)
         return None, why_no_place(self._chunk, self._idle.living)
 
+    def allows(self, source: int, target: int) -> bool:
+        """Whether the chunk may join a run between these nodes.  The target must be as good as any other node."""
+        view = self._idle.living[target]
+        if view.state is not NodeState.ALIVE or target in self._excluded or source not in self._sources():
+            return False
+        is_farthest = closeness(view.rack, self._near) == self._idle.places[0].least(self._near, self._excluded)
+        return is_farthest and self._is_better(target)
+
+    def _sources(self) -> list[int]:
+        """The nodes that could send the piece or rebuild it.  Those in maintenance count only if there is no other."""
+        living = self._idle.living
+        holders = counting(self._chunk.nodes, living) or counting(self._others, living)
+        return [node for node in holders if living[node].state is not NodeState.MAINTENANCE] or list(holders)
+
     def _is_better(self, target: int) -> bool:
         """Whether a copy on ``target`` improves the chunk's placement.  Always true if the chunk lacks a replica."""
         if self._goes is None:
@@ -142,9 +156,7 @@ class CopyChoice:
         """
         living = self._idle.living
         idle = self._idle.nodes
-        holders = counting(self._chunk.nodes, living) or counting(self._others, living)
-        present = [node for node in holders if living[node].state is not NodeState.MAINTENANCE]
-        live = [node for node in present or holders if node in idle and node != target]
+        live = [node for node in self._sources() if node in idle and node != target]
         if len(live) < 2:
             return live[0] if live else None
         return min(

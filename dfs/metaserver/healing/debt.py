@@ -170,7 +170,7 @@ class Allowed:
 def allowed(limit: RateLimit, views: Iterable[NodeView]) -> Allowed:
     """Compute the total rate at which the live nodes may copy.  Each copy counts for its source and for its target."""
     alive = [view for view in views if view.state is NodeState.ALIVE]
-    yields = any(view.clients for view in alive)
+    yields = any(view.has_clients for view in alive)
     nodes = sum(limit.rate_of(view.client_rate) for view in alive) // 2
     if limit.cluster_rate and (not limit.node_rate or limit.cluster_rate <= nodes):
         return Allowed(limit.cluster_rate, "DFS_MOVE_RATE", yields)

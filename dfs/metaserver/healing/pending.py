@@ -16,6 +16,9 @@ from dfs.metaserver.tables.queries import ChunkCopies, Key
 class Copy:
     """An order to ``source`` to copy a chunk to ``target``.  If they are the same node, it restores a replica that it
     was to remove.  For ``urgency`` see dfs.metaserver.placement.replication.
+
+    :ivar run: the first job of its run (dfs.metaserver.healing.runs), or 0 if it goes alone.
+    :ivar takes_stream: whether it counts against its nodes' limit of copies.  Only some copies of a run do.
     """
 
     job: int
@@ -23,6 +26,8 @@ class Copy:
     target: int
     chunk: ChunkCopies
     urgency: int = 0
+    run: int = 0
+    takes_stream: bool = True
 
     @property
     def is_restore(self) -> bool:

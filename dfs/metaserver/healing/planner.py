@@ -22,6 +22,7 @@ Rules, and what they are for:
   has ended, and a chunk that lacks two copies with one possible target gets one now and one when a node joins;
 - a shard is healed like a chunk that wants one replica, on a node that has no other shard of its chunk, or at need
   only a surplus one.  Only one shard of a chunk is worked on at a time, so two never choose the same node;
+- a small chunk takes along the next ones that can go from its source to its target (dfs.metaserver.healing.runs);
 - each copy has a deadline, each failure a delay: a chunk is in exactly one of backlog, pending, retries, unplaceable,
   and leaves each of them by time or by an event, so nothing waits for ever for what was forgotten;
 - the copies and the bytes/s of a node are limited, as source and target together, and more so while clients use it;
@@ -47,6 +48,7 @@ from dfs.metaserver.healing.idle_nodes import IdleNodes
 from dfs.metaserver.healing.pending import Copy, PendingCopies
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.healing.retries import BUSY, Attempts, Retries
+from dfs.metaserver.healing.runs import EXAMINED_PER_COPY, Run, is_small
 from dfs.metaserver.healing.scans import PAGE, SHORT_SCAN, SWEEP, SWEEPS, Reply, Request, Scans, just_before
 from dfs.metaserver.healing.streams import Streams
 from dfs.metaserver.healing.sweeps import Sweeps
@@ -88,6 +90,7 @@ class Planner:
     :ivar on_surplus: called with each chunk of which more replicas stay than are wanted.
     :ivar on_unplaceable: called once with each chunk for which there is no place, and why.
     :ivar on_lost: called whenever a chunk is found to have no live copy.
+    :ivar knows_runs: tells whether a node's release can take part in a run.
     :ivar balance: how full the nodes are, while rebalancing is on.
     :ivar has_more: the last call of plan ended before it had tried everything, and the next one may begin something.
     :ivar planned: when that was.
@@ -131,6 +134,7 @@ class Planner:
         self.on_surplus: Callable[[Key], None] = lambda key: None
         self.on_unplaceable: Callable[[ChunkCopies, str], None] = lambda chunk, reason: None
         self.on_lost: Callable[[ChunkCopies], None] = lambda chunk: None
+        self.knows_runs: Callable[[int], bool] = lambda node: False
 
     # ---- what happened
 
@@ -243,7 +247,8 @@ class Planner:
             for node in copy.chunk.nodes:
                 self.drains.copied(node, copy.chunk.length)
         else:
-            self.links.failed(copy.source, copy.target, now, is_unreachable)
+            if copy.run in (0, copy.job):  # a run is one try of its link
+                self.links.failed(copy.source, copy.target, now, is_unreachable)
             self._retries.failed(key, now, self._max_backlog, copy)
         return copy
 
@@ -410,7 +415,7 @@ class Planner:
             if copy is None:
                 self._backlog.postpone(key)
             else:
-                copies.append(copy)
+                copies += self._begin_run(copy, now) if self._may_lead_run(copy) else [self._begin_copy(copy, now)]
                 idle.refresh(now)
 
         # If only chunks on busy nodes are in memory, they make way for those that a scan has yet to bring.
@@ -422,16 +427,16 @@ class Planner:
         return copies
 
     def _try(self, key: Key, chunk: ChunkCopies, urgency: int, now: float) -> Copy | None:
-        """Try to begin a copy of a chunk.  Returns None if it must wait.  A chunk that no node could take even if idle
+        """Choose the next copy of a chunk.  Returns None if it must wait.  A chunk that no node could take even if idle
         becomes unplaceable.
         """
-        if any((chunk.file_id, index) in self._pending for index in chunk.siblings):
+        if self._has_pending_sibling(chunk):
             return None
         choice = CopyChoice(chunk, urgency, self._idle, self.balance)
         may_restore = chunk.retired and (key not in self._retries.refused or not live_copies(chunk, self._nodes))
         restored = choice.restorable() if may_restore else None
         if restored is not None:
-            return self._begin_copy(key, Copy(self._next_job, restored, restored, chunk, urgency), now)
+            return Copy(self._next_job, restored, restored, chunk, urgency)
 
         target, reason = choice.choose(self._draw)
 
@@ -445,9 +450,37 @@ class Planner:
         source = choice.source(target, self._streams, self.links, now)
         if source is None:
             return None
-        return self._begin_copy(key, Copy(self._next_job, source, target, chunk, urgency), now)
+        return Copy(self._next_job, source, target, chunk, urgency)
 
-    def _begin_copy(self, key: Key, copy: Copy, now: float) -> Copy:
+    def _has_pending_sibling(self, chunk: ChunkCopies) -> bool:
+        return any((chunk.file_id, index) in self._pending for index in chunk.siblings)
+
+    def _may_lead_run(self, copy: Copy) -> bool:
+        is_known = self.knows_runs(copy.source) and self.knows_runs(copy.target)
+        return is_known and is_small(copy.chunk) and not copy.is_restore
+
+    def _begin_run(self, first: Copy, now: float) -> list[Copy]:
+        """Begin a copy, and those of the small chunks of the same urgency that can go the same way."""
+        views = self._nodes[first.source], self._nodes[first.target]
+        run = Run(first, any(map(self._streams.yields_at, views)))
+        self._begin_copy(run.add(first.job, first.chunk), now)
+
+        for key, chunk in self._backlog.first_at(first.source, first.urgency, EXAMINED_PER_COPY * run.max_copies):
+            if run.is_full or not self._streams.has_rate(views, now):
+                break
+            if self._may_join(key, chunk, first):
+                self._begin_copy(run.add(self._next_job, chunk), now)
+        return run.copies
+
+    def _may_join(self, key: Key, chunk: ChunkCopies, first: Copy) -> bool:
+        """Whether a waiting chunk may join the run of ``first``.  One with a retired replica is rather restored."""
+        is_taken = first.target in chunk.nodes or self._has_pending_sibling(chunk)
+        if is_taken or not is_small(chunk) or chunk.retired or self._urgency(key, chunk) != first.urgency:
+            return False
+        return CopyChoice(chunk, first.urgency, self._idle, self.balance).allows(first.source, first.target)
+
+    def _begin_copy(self, copy: Copy, now: float) -> Copy:
+        key = (copy.chunk.file_id, copy.chunk.index)
         self._forget(key)
         self._next_job += 1
         self.sweeps.has_repaired |= copy.urgency <= Need.LEAVING

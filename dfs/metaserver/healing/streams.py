@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.rate_limit import RateLimit
@@ -48,16 +48,24 @@ class Streams:
         """Set whether clients take priority over copies.  They do not while a chunk has only one live copy."""
         if does != self._yields:
             self._yields = does
-            self.changed.update(number for number, view in living.items() if view.clients)
+            self.changed.update(number for number, view in living.items() if view.has_clients)
+
+    def yields_at(self, view: NodeView) -> bool:
+        """Whether clients use a node, and take priority over its copies."""
+        return self._yields and view.has_clients
 
     def has_free(self, view: NodeView) -> bool:
         """Whether a node may take part in another copy.  Its limit is halved while clients use it and take priority."""
         limit = self._limit + self._extra.get(view.number, 0)
-        return self.busy.get(view.number, 0) < (max(1, limit // 2) if view.clients and self._yields else limit)
+        return self.busy.get(view.number, 0) < (max(1, limit // 2) if self.yields_at(view) else limit)
 
     def wait(self, view: NodeView, now: float) -> float:
         """The seconds until a node's rate limit allows another copy, or 0 if it does now."""
         return self.rate_limit.wait(view.number, view.client_rate if self._yields else 0, now)
+
+    def has_rate(self, views: Iterable[NodeView], now: float) -> bool:
+        """Whether the rates of these nodes and of the cluster allow another copy."""
+        return self.is_open(now) and not any(self.wait(view, now) for view in views)
 
     def is_open(self, now: float) -> bool:
         """Whether the rate of the whole cluster allows another copy."""
@@ -69,9 +77,10 @@ class Streams:
 
         :param living: the nodes from which a lost shard can be rebuilt.
         """
-        self._began[copy.job] = now
+        if copy.takes_stream:
+            self._began[copy.job] = now
         for node in {copy.source, copy.target}:
-            self.busy[node] = self.busy.get(node, 0) + 1
+            self.busy[node] = self.busy.get(node, 0) + copy.takes_stream
             self.changed.add(node)
         self.rate_limit.began(copy.source, copy.target, copy.chunk.length, now)
         if copy.is_rebuild:  # the source reads K shards, of which it has one
@@ -86,6 +95,8 @@ class Streams:
 
         :param done_at: when it succeeded; None if it did not.
         """
+        if not copy.takes_stream:
+            return
         began = self._began.pop(copy.job, 0.0)
         is_quick = done_at is not None and done_at - began <= QUICK_SECONDS
         for node in {copy.source, copy.target}:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Collection
+from itertools import groupby
 
 from dfs.codec.record import record
 from dfs.erasing import gate
@@ -46,10 +47,11 @@ def make_job(
     grant: Grant | None = None,
     removal: Removal | None = None,
     recode: Recode | None = None,
+    run: int = 0,
 ) -> Job:
     """A job for the replica of a chunk; see dfs.protocol.messages for what each kind needs."""
     chunk = FileId(file_id), index, Generation(generation)
-    return Job(number, kind, *chunk, length, sha256, targets, grant, removal, recode)
+    return Job(number, kind, *chunk, length, sha256, targets, grant, removal, recode, run=run)
 
 
 @record
@@ -100,6 +102,7 @@ class Jobs:
 
     def due(self, node: int, limit: int, now: float, is_forked: bool) -> tuple[Job, ...]:
         """At most ``limit`` jobs for the answer to a heartbeat: copies first, deletions last, the oldest first.
+        A run is never cut, and counts as at most half of the limit.
 
         :param is_forked: the jobs that would erase fail.  They are not kept, because the end of the fork may bring
             their files back.
@@ -112,7 +115,16 @@ class Jobs:
             if each.expires <= now or is_held:
                 self._expired(waiting.pop(number).job)
         jobs = sorted((each.job for each in waiting.values()), key=lambda job: _PRECEDENCE.get(job.kind, 0))
-        return tuple(jobs[:limit])
+
+        due: list[Job] = []
+        left = limit
+        for _, group in groupby(jobs, lambda job: job.run or job.job):
+            if left <= 0:
+                break
+            together = list(group)
+            due += together
+            left -= min(len(together), max(1, limit // 2))
+        return tuple(due)
 
     def drop(self, node: int) -> None:
         """Fail all running and waiting jobs of a node that is dead or removed."""

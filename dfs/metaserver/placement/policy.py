@@ -54,6 +54,11 @@ class NodeView:
     held: int = field(eq=False)
     free_for_uploads: int = field(eq=False)
 
+    @property
+    def has_clients(self) -> bool:
+        """Whether clients use it.  Short transfers, and reads straight from its disk, show only in ``client_rate``."""
+        return bool(self.clients or self.client_rate)
+
     @free_for_uploads.default
     def _free(self) -> int:
         return self.free

@@ -162,6 +162,13 @@ class MetricsRequests:
             if report.uploads and report.uploads.reason
         }
         self._services.alarms.replace(ProblemKind.UPLOADS_WAIT, waits)
+
+        unusable = {
+            report.name: f"the gateway {report.name} cannot renew its certificate: {report.certificate_problem}"
+            for report in reports
+            if report.certificate_problem
+        }
+        self._services.alarms.replace(ProblemKind.CERTIFICATE, unusable)
         return found
 
     async def record_space(self, request: RecordSpace) -> Done:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 
 from attrs import evolve
@@ -97,7 +98,7 @@ class MirrorTargetRequests:
             raise FileNotFound(f"there is no mirror named {quoted(name)}", hint)
         record = await self._database.read(schema.MIRROR_TARGETS.get, name)
         if record is None or record.details.target is None or record.secrets is None:
-            hint = f"name the target, or store one with `dfs mirror change {name} --to TARGET`"
+            hint = f"name the target, or store one with `dfs mirror change {shlex.quote(name)} --to TARGET`"
             raise FileNotFound(f"the mirror {name} has no stored target", hint)
         details = record.details
         if request.machine not in ("", details.machine):

@@ -5,6 +5,7 @@ Everything that changes something is one command; a dry run only answers what wo
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 
 from attrs import evolve
@@ -180,7 +181,9 @@ class NodeRequests:
         free = sum(view.free for view in views.values() if view.state is NodeState.ALIVE)
         if places < wanted:
             lacking = f"some chunks need {wanted} disks, but there are only {places} other chunk servers"
-            return (f"the drain cannot finish: {lacking}; add one, or run `dfs node undrain {record.name}`",)
+            return (
+                f"the drain cannot finish: {lacking}; add one, or run `dfs node undrain {shlex.quote(record.name)}`",
+            )
         messages = [f"{record.chunks} chunks ({record.bytes} bytes) will be copied; {record.name} keeps its replicas"]
         if free < record.bytes:
             messages.append(f"the other nodes have only {free} bytes free, so some chunks will wait for space")
@@ -267,10 +270,10 @@ def _removal_consequences(leader: Leader, number: int, entry: ChunkServerEntry, 
     has_begun = entry.life.wish == DesiredState.REMOVE
     if record.standing == Standing.DRAINING and not has_begun:
         left = leader.repair_planner.drains.left(number) or Left(record.chunks, record.bytes)
-        hint = f"wait until it is drained: dfs node drain {name} --wait"
+        hint = f"wait until it is drained: dfs node drain {shlex.quote(name)} --wait"
         raise BadRequest(f"{name} is still being drained (chunks left: {left.chunks})", hint=hint)
     if record.standing not in (Standing.DRAINING, Standing.DRAINED, Standing.DEAD):
-        raise BadRequest(f"{name} is neither drained nor dead", hint=f"run `dfs node drain {name}`")
+        raise BadRequest(f"{name} is neither drained nor dead", hint=f"run `dfs node drain {shlex.quote(name)}`")
 
     message = f"{name} will be removed once each of its {record.chunks} chunks has all its copies elsewhere"
     objection = None if record.standing == Standing.DEAD else leader.objection_to_removal(number)

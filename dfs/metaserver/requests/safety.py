@@ -72,7 +72,7 @@ class SafetyRequests:
 
 def _troubles(report: m.ReportDisks) -> tuple[object, ...]:
     """The parts of a machine's report that raise alarms."""
-    return report.unused, report.unsafe, report.shortage, report.stray, report.failed
+    return report.unused, report.unsafe, report.shortage, report.stray, report.failed, report.lacks_address
 
 
 def _give_up_missing(leader: Leader, report: m.ReportDisks) -> None:

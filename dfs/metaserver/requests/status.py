@@ -295,7 +295,7 @@ class StatusRequests:
         belong = sorted((*raft.members, *raft.learners)) or list(known)
         leader = self._leader()
         disks = {**(leader.disk_space.disks if leader is not None else {}), raft.node: self._services.own_disk.info}
-        is_slow = is_own_disk_slow(self._services.own_disk, self._services.roster, self._services.seconds())
+        is_slow = is_own_disk_slow(self._services.own_disk, self._services.roster)
         slow = raft.node if is_slow else None
         return tuple(
             MetaMember(name, known.get(name, ""), disks.get(name), name in self._expected, name == slow)

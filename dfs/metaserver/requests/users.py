@@ -20,7 +20,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import import_notes
-from dfs.metaserver.tables.accounts import Accounts
+from dfs.metaserver.tables.accounts import Accounts, ended_tokens
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
@@ -174,9 +174,14 @@ class UserRequests:
         today = datetime.fromtimestamp(self._services.runtime.wall_time(), UTC)
         if request.day not in [f"{today + timedelta(days):%Y%m%d}" for days in SIGNING_DAYS]:
             raise BadRequest(f"the date {request.day!r} is not within the last week", hint="check the client's clock")
-        return m.SigningKey(
-            signing_key(secret, request.day, request.region, request.service), 0 if is_given else number
-        )
+        key = signing_key(secret, request.day, request.region, request.service)
+        ended = await self._database.read_stale(ended_tokens, number) if request.service == "console" else ()
+        return m.SigningKey(key, 0 if is_given else number, ended)
+
+    async def end_token(self, request: m.EndToken) -> m.Done:
+        self._leading()
+        self._keys.owner(request.key)  # refuses an unknown key, whose record nothing would remove
+        return await self._database.propose(request, m.Done)
 
     async def check_signature(self, request: m.CheckSignature) -> m.SignatureChecked:
         """

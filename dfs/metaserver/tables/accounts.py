@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 
 from attrs import field, frozen
@@ -9,7 +10,7 @@ from attrs import field, frozen
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables.principals import narrowed, with_policies
 from dfs.metaserver.tables.records import AccessRecord, AccountRecord, KeyRecord, NotifyRecord
-from dfs.metaserver.tables.schema import ACCESS, GROUPS, NAMED_POLICIES, NOTIFY_TARGETS, USERS
+from dfs.metaserver.tables.schema import ACCESS, ENDED_TOKENS, GROUPS, NAMED_POLICIES, NOTIFY_TARGETS, USERS
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.messages.notify import NotifyTarget
 from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES, NamedPolicy
@@ -72,11 +73,11 @@ class Accounts:
         disabled group shuts its members out, so that disabling it lifts no denial.
         """
         if self.by_name[name].terms.disabled:
-            hint = f"an admin can enable it with `dfs user enable {name}`"
+            hint = f"an admin can enable it with `dfs user enable {shlex.quote(name)}`"
             raise PermissionDenied(f"permission denied: the user {name} is disabled", hint)
         for group in self.groups_of(name):
             if group.disabled:
-                hint = f"an admin can enable it with `dfs user group {group.name} --enable`"
+                hint = f"an admin can enable it with `dfs user group {shlex.quote(group.name)} --enable`"
                 message = f"permission denied: {name} is in the group {group.name}, which is disabled"
                 raise PermissionDenied(message, hint)
         return self.user(name)
@@ -89,7 +90,8 @@ class Accounts:
             terms = key.info.terms
             shown = key.info.access_key or access_key_id(number)
             if terms.disabled:
-                hint = f"an admin can enable it with `dfs user enable {owner.name} --key {shown}`"
+                command = shlex.join(["dfs", "user", "enable", owner.name, "--key", shown])
+                hint = f"an admin can enable it with `{command}`"
                 raise PermissionDenied(f"permission denied: the key {shown} is disabled", hint)
             label = f"the policy of the key {shown}"
             self._holders[number] = narrowed(user, self.policies[terms.policy], label) if terms.policy else user
@@ -98,6 +100,12 @@ class Accounts:
     def providers(self) -> dict[str, tuple[Provider, KeyRecord]]:
         """The identity providers by name, each with its key."""
         return {each.provider.name: (each.provider, each.keys[0]) for each in self.by_name.values() if each.provider}
+
+
+def ended_tokens(store: IKeyValueStore, key: int) -> tuple[int, ...]:
+    """The ids of the console's sessions and links that this key has signed, and that were ended early."""
+    record = ENDED_TOKENS.get(store, key)
+    return tuple(each.id for each in record.tokens) if record else ()
 
 
 def read_accounts(store: IKeyValueStore) -> Accounts:

@@ -229,7 +229,11 @@ def list_former(store: IKeyValueStore, request: m.ListFormer) -> m.FormerPage:
     clocks = clock.read(store)
     limit = PAGE_BYTES // (MAX_NAME + MAX_PROPERTIES)
     check_name(name)
-    rows = schema.FORMER.page(store, limit, name + "\0", start=(name, min(request.after + 1, NEVER)))
+    if request.newest:
+        limit = min(limit, request.newest)
+        rows = schema.FORMER.page_backwards(store, limit, name + "\0", end=(name, request.after or NEVER))
+    else:
+        rows = schema.FORMER.page(store, limit, name + "\0", start=(name, min(request.after + 1, NEVER)))
     files = [(describe(row.number, queries.readable_file(store, row.number), True), until) for until, row in rows]
     return m.FormerPage(tuple(m.FormerFile(info, until, wall_time(clocks, until)) for info, until in files))
 
@@ -291,21 +295,26 @@ def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimi
     queries.check_limit(request.limit)
     versions: list[m.Version] = []
     folders: list[str] = []
+    created_ms: list[int] = []
+    lists_top_folders = request.delimiter == "/" and "/" not in request.prefix
     last = (request.after, request.after_id)
     budget = PageBudget(request.limit, time)
     for entry, order in _entries(store, request):
         if budget.is_full:
-            return m.VersionPage(tuple(versions), tuple(folders), True, *last)
+            return m.VersionPage(tuple(versions), tuple(folders), True, *last, tuple(created_ms))
         if isinstance(entry, str):
             folders.append(entry)
             last = entry, None
             budget.add(len(entry.encode()))
+            if lists_top_folders:
+                first = queries.list_files(store, entry, b"", 1).files
+                created_ms.append(first[0].created_ms if first else 0)
         else:
             versions.append(evolve(entry, stamp=order))
             last = entry.name, order or None  # nothing lies behind a version from before there were stamps
             properties = entry.info.properties if entry.info else None
             budget.add(2 * len(entry.name.encode()) + ROW_BYTES + length_of(properties))
-    return m.VersionPage(tuple(versions), tuple(folders), False, "", None)
+    return m.VersionPage(tuple(versions), tuple(folders), False, "", None, tuple(created_ms))
 
 
 def _entries(store: IKeyValueStore, request: m.ListVersions) -> Iterator[tuple[m.Version | str, int]]:

@@ -34,7 +34,7 @@ _SEEN_BY_USERS = frozenset(
     table.letter
     for table in (
         schema.NAMES, schema.USAGE, schema.FOLDERS, schema.VERSIONS, schema.SNAPSHOTS, schema.ACCESS,
-        schema.NOTIFY_TARGETS, schema.SUBSCRIPTIONS,
+        schema.NOTIFY_TARGETS, schema.SUBSCRIPTIONS, schema.ENDED_TOKENS,
     )
 )  # fmt: skip
 

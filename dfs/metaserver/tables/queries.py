@@ -297,6 +297,14 @@ def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -
     return ExtentPage(tuple(found))
 
 
+def whole_extent(store: IKeyValueStore, file_id: int, offset: int) -> Extent:
+    """The extent of a composed file that includes the byte at ``offset``, from its beginning.  Raises FileNotFound."""
+    file = readable_file(store, file_id)
+    rows = range(extent_list(store, file.extents).rows)
+    row = extent(store, file.extents, bisect_right(rows, offset, key=lambda at: extent(store, file.extents, at).end))
+    return list_extents(store, file_id, row.end - row.length, 1).extents[0]
+
+
 def readable_file(store: IKeyValueStore, file_id: int) -> FileRecord:
     """The record of a committed file, whether or not it still has a name.  Raises FileNotFound."""
     file = schema.FILES.get(store, file_id)

@@ -28,7 +28,7 @@ from dfs.protocol.messages.notify import ALL_TARGETS, NotifyTarget
 from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
-from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User, UserTerms
+from dfs.protocol.messages.users import MAX_CHOSEN, MAX_ENDED_TOKENS, MAX_KEYS, EndedToken, KeyInfo, User, UserTerms
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
     MAX_NAME,
@@ -850,6 +850,13 @@ class AccountRecord:
         """The names of all policies that the account uses: its own, its keys' and its provider rules'."""
         of_rules = [rule.policy for rule in self.provider.rules] if self.provider else []
         return (*self.terms.policies, *filter(None, (key.info.terms.policy for key in self.keys)), *of_rules)
+
+
+@record
+class EndedTokensRecord:
+    """The sessions and shared links of one key that were ended early."""
+
+    tokens: Annotated[tuple[EndedToken, ...], AtMost(MAX_ENDED_TOKENS)] = ()
 
 
 @record

@@ -105,6 +105,7 @@ SESSIONS = Table(b"S", "s", r.SessionRecord)  # session
 ANSWERS = Table(b"A", "sQ", bytes)  # session, sequence: the remembered answer
 SESSION_USE = Table(b"T", "Qs", bytes)  # active_ms, session: by last use, for eviction
 USERS = Table(b"u", "n", r.AccountRecord)  # user name
+ENDED_TOKENS = Table(b"/", "Q", r.EndedTokensRecord)  # the number of the key that signed them
 NAMED_POLICIES = Table(b"&", "n", NamedPolicy)  # its name
 GROUPS = Table(b"*", "n", Group)  # its name
 IMPORT_NOTES = Table(b"#", "n", ImportNote)  # its subject

@@ -97,3 +97,10 @@ class Table(Generic[Record]):
         begin = self.prefix(*prefix)
         pairs = store.scan(max(begin, self.prefix(*start)), prefix_end(begin), limit)
         return [(self.parse(key)[-1], self.codec.decode(value)) for key, value in pairs]
+
+    def page_backwards(
+        self, store: IKeyValueStore, limit: int, *prefix: Any, end: tuple[Any, ...]
+    ) -> list[tuple[Any, Record]]:
+        """The last records under a prefix before the key ``end``, the last first, as :meth:`page` gives them."""
+        pairs = store.scan(self.prefix(*prefix), self.prefix(*end), limit, reverse=True)
+        return [(self.parse(key)[-1], self.codec.decode(value)) for key, value in pairs]

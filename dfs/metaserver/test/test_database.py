@@ -22,12 +22,15 @@ class Tables:
     reads_at_once = is_machine_idle = False
 
     def __init__(self) -> None:
-        self.applied_index = self.number = self.asked = 0
+        self.applied_index = self.number = self.asked = self.warmed = 0
         self.stopped = False
 
     @property
     def store(self) -> Tables:
         return self
+
+    def warm_tables(self) -> None:
+        self.warmed += 1
 
     def propose(self, payload: bytes) -> Deferred[bytes]:
         raise NotImplementedError
@@ -63,6 +66,11 @@ class CachedTests(SynchronousTestCase):
 
     def look(self) -> int:
         return self.successResultOf(Deferred.fromCoroutine(self.cached.read_stale()))
+
+    def test_warms_tables(self) -> None:
+        """A query gives cold tables the chance to be read ahead."""
+        self.look()
+        self.assertEqual(self.tables.warmed, 1)
 
     def test_asked_when_something_was_applied(self) -> None:
         """The tables are read once for each index that is applied, and what is found is never older than that."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 
 from attrs import evolve
@@ -11,15 +12,16 @@ from dfs.metaserver.apply.cluster import groups, named_policies
 from dfs.metaserver.apply.files import settings
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord
+from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, EndedTokensRecord, KeyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden, PreconditionFailed
-from dfs.protocol.levels import LEVEL_5, LEVEL_6
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_10
 from dfs.protocol.messages import (
     ChangeKey,
     ChangeTerms,
     ChangeUser,
     Done,
+    EndToken,
     KeyInfo,
     KeySettings,
     Protect,
@@ -38,6 +40,7 @@ from dfs.protocol.messages.public import PublicBlock, merged
 from dfs.protocol.messages.users import (
     ADMIN,
     FORMER_MAX_KEYS,
+    MAX_ENDED_TOKENS,
     MAX_KEYS,
     MAX_RULE_BYTES,
     MAX_RULES,
@@ -45,6 +48,9 @@ from dfs.protocol.messages.users import (
     is_user_name,
 )
 from dfs.protocol.tally import Effect
+
+ENDED_TOKEN_MARGIN_MS = 3600_000
+"""So long an ended token is remembered after it has expired, because a gateway's clock may be behind."""
 
 
 def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
@@ -64,12 +70,14 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
 
     limit = MAX_KEYS if state.has_level(LEVEL_6) else FORMER_MAX_KEYS
     if len(account.keys) >= limit:
-        raise BadRequest(f"{name} has {limit} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
+        raise BadRequest(
+            f"{name} has {limit} keys already", hint=f"end one: `dfs user revoke {shlex.quote(name)} --key ID`"
+        )
     if chosen := command.key.info.access_key:
         for (other,) in state.keys(schema.USERS, MAX_USERS + 1):
             theirs = state.account(other)
             if theirs and any(key.info.access_key == chosen for key in theirs.keys):
-                hint = f"revoke it first: `dfs user revoke {other} --key {chosen}`"
+                hint = f"revoke it first: `dfs user revoke {shlex.quote(other)} --key {shlex.quote(chosen)}`"
                 raise FileExists(f"{other} has the access key {chosen} already", hint)
 
     info = command.key.info
@@ -157,6 +165,18 @@ def revoke(state: Transaction, command: RevokeKeys) -> Done:
     return Done()
 
 
+def end_token(state: Transaction, command: EndToken) -> Done:
+    """Remember that a session or a link of the console has ended, and forget those of its key that have expired."""
+    former = state.get(schema.ENDED_TOKENS, command.key) or EndedTokensRecord()
+    expired_ms = state.wall_ms() - ENDED_TOKEN_MARGIN_MS
+    others = [each for each in former.tokens if each.expires_ms > expired_ms and each.id != command.token.id]
+    if len(others) >= MAX_ENDED_TOKENS:
+        message = f"{MAX_ENDED_TOKENS:,} sessions and links of this key were ended already"
+        raise BadRequest(message, hint="revoke the key to end all others")
+    state.put(schema.ENDED_TOKENS, command.key, EndedTokensRecord((*others, command.token)))
+    return Done()
+
+
 def replace_key(state: Transaction, command: commands.ReplaceKey) -> Done:
     """Replace a key's record by a newly sealed one, or end an expired key.  A key that was revoked meanwhile stays
     revoked.
@@ -194,7 +214,10 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
     if public != Public() and state.first(schema.NAMES, folder) is None:
         raise FileNotFound(f"there is no folder named {quoted(folder)}", hint="create it with `dfs mkdir`")
     if present.policy.statements and command.former is not None and public.policy.rules:
-        hint = f"change it with `mc anonymous set-json`, or remove it with `dfs public {folder} --off`"
+        word = shlex.quote(folder)
+        hint = f"change it with `mc anonymous set-json`, or remove it with `dfs public {word} --off`"
+        if not state.has_level(LEVEL_10):  # the answer is stored, and a member of 0.7.0 stores it without quotes
+            hint = hint.replace(word, folder)
         raise BadRequest(f"{quoted(folder)} has a bucket policy that prefixes cannot express", hint=hint)
     if command.former not in (None, present.rules(folder)):
         raise PreconditionFailed(f"somebody else changed what is public in {quoted(folder)}", hint="try again")
@@ -275,6 +298,8 @@ def _end_own_policy(state: Transaction, key: KeyRecord) -> None:
 def end_keys(state: Transaction, account: AccountRecord, ended: list[KeyRecord]) -> None:
     for each in ended:
         _end_own_policy(state, each)
+        if state.has(schema.ENDED_TOKENS, each.info.number):
+            state.put(schema.ENDED_TOKENS, each.info.number, None)
         state.effects.append(Effect.KEY_REVOKED)
     state.put_account(account.user.name, evolve(account, keys=tuple(key for key in account.keys if key not in ended)))
     revoked = (*state.access().revoked, *(key.info.number for key in ended))
@@ -291,7 +316,9 @@ def _account(state: Transaction, name: str) -> AccountRecord:
 def _new_account(state: Transaction, user: User) -> AccountRecord:
     _check(state, user)
     if user.name == ADMIN.name or state.account(user.name) is not None:
-        raise FileExists(f"there is a user {user.name} already", hint=f"`dfs user key {user.name}` makes a new key")
+        raise FileExists(
+            f"there is a user {user.name} already", hint=f"`dfs user key {shlex.quote(user.name)}` makes a new key"
+        )
     count_account(state)
     return AccountRecord(user)
 

@@ -6,8 +6,6 @@ So its user, who needs no right to change anything, can make the folder keep no 
 
 from __future__ import annotations
 
-import re
-
 from attrs import evolve
 
 from dfs.metaserver.apply.files import quota, snapshots
@@ -20,15 +18,14 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
 from dfs.protocol.levels import LEVEL_6, LEVEL_7, MIRROR_ALARM_LEVEL
 from dfs.protocol.messages.mirror_targets import MAX_MIRRORS
-from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, RESTORED, Mirror, MirrorStep, waiting
+from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, MIRROR_NAME, RESTORED, Mirror, MirrorStep, waiting
 
-NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 FORMER_DEFAULT_ALARM_MS = 900_000  # up to 0.6.0
 
 
 def check_new(state: Transaction, name: str) -> None:
     """Raises BadRequest or FileExists unless a mirror of this name may be added."""
-    if not NAME.fullmatch(name):
+    if not MIRROR_NAME.fullmatch(name):
         raise BadRequest(f"{quoted(name)} cannot be the name of a mirror", hint="use letters, digits, _, . and -")
     if state.has(MIRRORS, name):
         raise FileExists(f"there is a mirror named {name} already", hint="choose another name")

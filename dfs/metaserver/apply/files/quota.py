@@ -11,7 +11,7 @@ from dfs.metaserver.tables.records import UsageRecord
 from dfs.metaserver.tables.schema import ALL_COUNTED, COUNTED, USAGE
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, QuotaExceeded
-from dfs.protocol.messages.folders import PastUsage, top_folder
+from dfs.protocol.messages.folders import PastUsage, quota_bytes, top_folder
 
 _NO_PAST = PastUsage()
 
@@ -49,11 +49,6 @@ def has_versions(state: Transaction, folder: str) -> bool:
     return past is not None and past.versions > 0
 
 
-def _counted_bytes(record: UsageRecord) -> int:
-    """The bytes that count against a quota: those that the user can erase, in present files and older versions."""
-    return record.bytes + (record.past.version_bytes if record.past else 0)
-
-
 def count(state: Transaction, name: str, files: int, size: int) -> bool:
     """Add to the usage of the name's top folder, if that covers the name yet.  Returns whether a quota applies."""
     if name.encode() > (state.get(COUNTED) or b""):
@@ -68,14 +63,14 @@ def count(state: Transaction, name: str, files: int, size: int) -> bool:
 def fits(state: Transaction, name: str, size: int) -> bool:
     """Whether the quota of the name's top folder allows ``size`` more bytes."""
     used = usage(state, top_folder(name))
-    return used.quota is None or _counted_bytes(used) + size <= used.quota
+    return used.quota is None or quota_bytes(used.bytes, used.past) + size <= used.quota
 
 
 def check(state: Transaction, name: str, size: int) -> None:
     """Raises QuotaExceeded unless ``size`` more bytes fit the quota of the name's top folder."""
     if not fits(state, name, size):
         used = usage(state, top_folder(name))
-        total = _counted_bytes(used) + size
+        total = quota_bytes(used.bytes, used.past) + size
         raise QuotaExceeded(
             f"with this file its folder would hold {total:,} bytes, and the quota is {used.quota:,}",
             hint="delete files there, or raise the quota with `dfs quota set`",

@@ -11,6 +11,7 @@ are left as their time ends, and then nothing remains of the bucket.
 
 from __future__ import annotations
 
+import shlex
 from contextlib import suppress
 
 from attrs import evolve
@@ -134,7 +135,7 @@ def _labelled(state: Transaction, folder: str, label: str) -> SnapshotRecord:
         if row.snapshot.label != label:
             continue
         if name := row.snapshot.mirror:
-            hint = f"`dfs mirror remove {name}` ends it"
+            hint = f"`dfs mirror remove {shlex.quote(name)}` ends it"
             raise Locked(f"the snapshot {quoted(label)} belongs to the mirror {name}", hint=hint)
         return row
     raise FileNotFound(f"{quoted(folder)} has no snapshot {quoted(label)}", hint="`dfs snapshot list` shows them")

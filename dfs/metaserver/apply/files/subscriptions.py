@@ -6,6 +6,7 @@ lies before the beginning of the feed.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable
 
 from attrs import evolve
@@ -149,7 +150,7 @@ def forget_target(state: Transaction, target: str) -> None:
         record = state.get(SUBSCRIPTIONS, folder)
         assert record is not None
         if any(rule.target == target for rule in record.in_force):
-            hint = f"remove them first, with `dfs notify events BUCKET --off --to {target}`"
+            hint = f"remove them first, with `dfs notify events BUCKET --off --to {shlex.quote(target)}`"
             raise BadRequest(f"rules of {quoted(folder)} name the target {target}", hint=hint)
         if any(each.target == target for each in record.positions):
             _put(state, folder, [each for each in record.rules if each.rule.target != target], record.positions)

@@ -13,7 +13,7 @@ from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.healing.streams import QUICK_SECONDS, Streams, first_streams
 
 CHUNK: Any = SimpleNamespace(length=1, nodes=(1,))
-TARGET: Any = SimpleNamespace(number=2, clients=0)
+TARGET: Any = SimpleNamespace(number=2, has_clients=False)
 
 
 class StreamsTests(SynchronousTestCase):
@@ -39,7 +39,7 @@ class StreamsTests(SynchronousTestCase):
 
     def test_clients(self) -> None:
         """A node that serves clients takes part in half as many copies, however quick they are."""
-        counts = [self.round_of(QUICK_SECONDS, SimpleNamespace(number=2, clients=1)) for _ in range(50)]
+        counts = [self.round_of(QUICK_SECONDS, SimpleNamespace(number=2, has_clients=True)) for _ in range(50)]
         self.assertEqual(counts[-1], 24)
 
     def test_room_for_clients(self) -> None:
