@@ -18,7 +18,7 @@ from dfs.client.past import history
 from dfs.client.progress import Progress
 from dfs.client.remote_file import RemoteFile
 from dfs.client.threaded.output_file import OutputFile
-from dfs.client.threaded.reactor_thread import Calls
+from dfs.client.threaded.reactor_thread import GROUP_MAKERS, Calls
 from dfs.client.watch import FileEvent
 from dfs.protocol import messages as m
 from dfs.protocol.messages import FileInfo, Source
@@ -31,6 +31,7 @@ VALUES += (results.SyncResult, results.Mismatch, mirrors.MirrorStatus, results.R
 VALUES += (results.RestoreResult, results.LostResult, results.CopyTime, results.PruneResult)
 VALUES += (mirrors.Target, results.TargetTest, results.MirrorSetUp, results.TrialResult)
 VALUES += (m.Moment, history.Difference, history.UndoResult, m.Snapshot, m.Schedule, m.Version, Lock, m.Locking)
+ASYNCIO_CLASSES: dict[type, type] = {api.Client: aio.AsyncioClient, RemoteFile: aio.AsyncioFile}
 
 COMMON = (
     "connect",
@@ -66,6 +67,7 @@ PLUMBING = {
     "fs.mirrors.finish_round",
     "fs.mirrors.move",
     "fs.mirrors.note",
+    "fs.mirrors.note_shared_disk",
     "fs.mirrors.open_target",
     "fs.mirrors.records",
     "fs.mirrors.add_disk",
@@ -94,6 +96,7 @@ PLUMBING = {
     "fs.users.body_key",
     "fs.users.check_signature",
     "fs.users.check_token",
+    "fs.users.end_token",
     "fs.users.import_notes",
     "fs.users.report_refusals",
     "fs.users.set_import_note",
@@ -101,6 +104,7 @@ PLUMBING = {
     "fs.users.set_public_policy",
     "fs.users.signer",
     "fs.users.signing_key",
+    "fs.users.token_key",
 }
 """Calls that only dfs's own gateways, servers and commands need.  The page leaves them out, and so does not promise
 them."""
@@ -155,9 +159,22 @@ def calls(prefix: str, cls: type) -> dict[str, str]:
     entries = {}
     for name, member in ChainMap(*(dict(vars(each)) for each in cls.__mro__)).items():
         if not name.startswith("_") and inspect.isfunction(member) and member.__doc__:
-            is_shared = cls is not api.Client or hasattr(aio.AsyncioClient, name)
-            entries[f"{prefix}.{name}"] = call(f"{prefix}.{name}", member, "" if is_shared else " (only in `api`)")
+            entries[f"{prefix}.{name}"] = call(f"{prefix}.{name}", member, remark_on(cls, name))
     return entries
+
+
+def remark_on(cls: type, name: str) -> str:
+    """What a method's entry says of the three modules, if the table at the head of the page does not hold for it."""
+    if cls is OutputFile:
+        return " (only in `blocking`)"
+    method = getattr(cls, name)
+    is_plain = not inspect.iscoroutinefunction(method) and "AsyncIterator" not in method.__annotations__["return"]
+    if wrapper := ASYNCIO_CLASSES.get(cls):
+        remarks = ["only in `api`"] * (not hasattr(wrapper, name)) + ["not awaited"] * is_plain
+        return f" ({', '.join(remarks)})" if remarks else ""
+    if name in GROUP_MAKERS:
+        return " (not awaited)"
+    return " (not awaited in `api`)" if is_plain else ""
 
 
 def call_sections() -> Iterator[tuple[str, Iterable[str], dict[str, str]]]:

@@ -32,7 +32,7 @@ from twisted.internet.defer import Deferred
 from dfs.client import api
 from dfs.client.past.history import view_of
 from dfs.client.results import DownloadResult
-from dfs.client.threaded.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread
+from dfs.client.threaded.reactor_thread import Finder, ThreadClient, ThreadFile, outcome, part, reactor_thread
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.values import When
@@ -41,7 +41,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 ITEMS_PER_BATCH = 1000  # items of a list that come over from the other thread at once
-CALLBACKS = ("progress", "found", "told", "watch")  # parameters that take a function whose result is not used
+CALLBACKS = ("progress", "found", "told", "watch", "missed", "gap", "ready", "on_tested")
+"""The parameters that take a function whose result is not used."""
 
 
 class AsyncioFile:
@@ -70,6 +71,14 @@ class AsyncioFile:
         """``read(size)`` gives the next bytes, ``read()`` all that are left; ``read(offset, length)`` and the keywords
         give a range and leave the position alone.  See :meth:`dfs.client.remote_file.RemoteFile.read`."""
         return await asyncio.wrap_future(self._file.begin(lambda file: file.read(*arguments, **keywords)))
+
+    async def read_range(self, offset: int = 0, length: int | None = None) -> bytes:
+        """Read a range, and leave the position alone."""
+        return await self.read(offset, length)
+
+    async def read_some(self, size: int) -> bytes:
+        """Like :meth:`read`, but it may return fewer bytes if those are at hand.  It returns b"" only at the end."""
+        return await asyncio.wrap_future(self._file.begin(lambda file: file.read_some(size)))
 
     async def readline(self) -> bytes:
         """The next line with its end; b"" at the end of the file."""
@@ -106,7 +115,7 @@ def _call(
     """Wrap a method of :class:`dfs.client.api.Client` for asyncio, keeping its signature and docstring."""
 
     async def call(self: AsyncioClient, /, *arguments: P.args, **options: P.kwargs) -> T:
-        return cast(T, await self._invoke(method.__name__, *arguments, **options))
+        return cast(T, await self._invoke(attrgetter(method.__name__), *arguments, **options))
 
     return update_wrapper(call, method)
 
@@ -145,11 +154,11 @@ class AsyncioClient:
     def _run(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> asyncio.Future[T]:
         return asyncio.wrap_future(self._client.begin(work))
 
-    def _invoke(self, name: str, /, *arguments: Any, **options: Any) -> asyncio.Future[Any]:
+    def _invoke(self, find: Finder, /, *arguments: Any, **options: Any) -> asyncio.Future[Any]:
         loop = asyncio.get_running_loop()
 
         async def work(client: api.Client) -> Any:
-            method = attrgetter(name)(client)
+            method = find(client)
             bound = inspect.signature(method).bind(*arguments, **options)
             bound.arguments.update({key: _bridged(loop, key, value) for key, value in bound.arguments.items()})
             return await outcome(method(*bound.args, **bound.kwargs))
@@ -175,7 +184,8 @@ class AsyncioClient:
         async def write(data: bytearray) -> None:
             await _on_loop(loop, target(data))
 
-        return cast(DownloadResult, await self._invoke("download", name, write if callable(out) else out, **options))
+        done = await self._invoke(attrgetter("download"), name, write if callable(out) else out, **options)
+        return cast(DownloadResult, done)
 
     async def open(self, name: str, **options: Any) -> AsyncioFile:
         """Open a file for reading.  Raises FileNotFound."""

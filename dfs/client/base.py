@@ -276,7 +276,7 @@ class BaseClient:
         :param replication: keep so many copies, whatever is set for the folder.  None follows the folder's redundancy.
         :param chunk_size: bytes of each chunk but the last; None takes 32 MiB for a long file in a coded folder.
             Otherwise it takes 4 MiB, and 16 MiB for the path of a file of 256 MiB or more.
-        :param parallel: chunks in flight at once; None takes 8, and fewer while this process has many uploads.
+        :param parallel: chunks in flight at once; None takes 8, or 16 coded ones, and fewer beside many other uploads.
         :param progress: called with :class:`dfs.client.progress.Progress` as bytes move.
         :param replace: replace a file that has the name, in one step.  Readers always find the old file or the new one.
         :param if_version: replace the file only if it has this version.  Of several such writers only one succeeds.
@@ -397,8 +397,8 @@ class BaseClient:
         properties: Properties | None = None,
         lock: Lock | None = None,
     ) -> FileInfo:
-        """Make one file from up to 10,000 files or ranges, in this order.  Only a range from another bucket may be
-        stored again.  Deleting a source later does not affect the new file.
+        """Make one file from up to 10,000 files or ranges, in this order.  No bytes are read or stored again.  Deleting
+        a source later does not affect the new file.
 
         :param replace: a file that has the name ``target`` is replaced in the same step.
         :param if_version: replace it only while it is the file of this id.
@@ -425,13 +425,18 @@ class BaseClient:
             lambda operation: SetProperties(operation, name, if_version, properties, former), FileInfo, repeatable=False
         )
 
-    async def trash(self, prefix: str = "", order: TrashOrder = TrashOrder.OLDEST) -> AsyncIterator[TrashedFile]:
+    async def trash(
+        self, prefix: str = "", order: TrashOrder = TrashOrder.OLDEST, *, after: str = ""
+    ) -> AsyncIterator[TrashedFile]:
         """List the deleted and replaced files that can still be restored.
 
         :param order: ``OLDEST``, so those that expire first come first; ``NEWEST``; or ``BY_NAME``, which is the quick
             one for a prefix in a large trash.
+        :param after: list only the names that follow this one.  It needs the order ``BY_NAME``.
         """
-        token = b""
+        if after and order is not TrashOrder.BY_NAME:
+            raise BadRequest("only a list by name can begin after a name", "give the order BY_NAME")
+        token = after.encode() + b"\x01" if after else b""  # the keys of that name go on with a NUL
         while True:
             page = await self._context.ask(ListTrash(token, PAGE_SIZE, order, prefix), TrashPage)
             for found in page.files:

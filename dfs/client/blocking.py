@@ -29,7 +29,7 @@ from dfs.client import api
 from dfs.client.names import check_name
 from dfs.client.past.history import view_of
 from dfs.client.threaded.output_file import OutputFile
-from dfs.client.threaded.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread, wait
+from dfs.client.threaded.reactor_thread import Finder, ThreadClient, ThreadFile, outcome, part, reactor_thread, wait
 from dfs.client.watch import FileEvent
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
@@ -121,6 +121,14 @@ class BlockingFile(io.BufferedReader):
             return self._read_long(arguments[0])
         return super().read(*arguments)
 
+    def read_range(self, offset: int = 0, length: int | None = None) -> bytes:
+        """Read a range, and leave the position alone."""
+        return self.read(offset, length)
+
+    def read_some(self, size: int) -> bytes:
+        """Like :meth:`read`, but it may return fewer bytes if those are at hand.  It returns b"" only at the end."""
+        return self.read1(size)
+
     def _read_long(self, size: int) -> bytes:
         """Take what the buffer holds, and the rest in one call.  BufferedReader would ask for the last piece apart."""
         pieces = []
@@ -144,7 +152,7 @@ def _call(
     """Wrap a method of :class:`dfs.client.api.Client` so that it blocks, keeping its signature and docstring."""
 
     def call(self: BlockingClient, /, *arguments: P.args, **options: P.kwargs) -> T:
-        return cast(T, self._invoke(method.__name__, *arguments, **options))
+        return cast(T, self._invoke(attrgetter(method.__name__), *arguments, **options))
 
     return update_wrapper(call, method)
 
@@ -165,9 +173,9 @@ class BlockingClient:
     def _run(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> T:
         return wait(self._client.begin(work))
 
-    def _invoke(self, name: str, /, *arguments: Any, **options: Any) -> Any:
+    def _invoke(self, find: Finder, /, *arguments: Any, **options: Any) -> Any:
         async def work(client: api.Client) -> Any:
-            return await outcome(attrgetter(name)(client)(*arguments, **options))
+            return await outcome(find(client)(*arguments, **options))
 
         return self._run(work)
 

@@ -74,11 +74,17 @@ def forget(addresses: Collection[str]) -> list[str]:
 
 
 def _saved_for(addresses: Collection[str]) -> dict[str, Login]:
-    names = os.listdir(_folder()) if addresses and os.access(_folder(), os.R_OK) else []
+    found = saved() if addresses else {}
+    return {path: login for path, login in found.items() if not set(login.meta).isdisjoint(addresses)}
+
+
+def saved() -> dict[str, Login]:
+    """All saved logins of this user, by the paths of their files."""
+    names = sorted(os.listdir(_folder())) if os.access(_folder(), os.R_OK) else []
     found = {}
     for path in (os.path.join(_folder(), name) for name in names if name.endswith(".login")):
         with suppress(SettingError):  # a damaged file is reported to whoever uses its cluster, and stops no other
-            if (login := read(path)) and not set(login.meta).isdisjoint(addresses):
+            if login := read(path):
                 found[path] = login
     return found
 

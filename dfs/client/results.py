@@ -130,12 +130,14 @@ class TargetTest:
     :ivar machine: whose `dfs serve` has tested it.  "" if the cluster has none, and this program has done it.
     :ivar holds: the name of the mirror whose copy lies there already, or "".
     :ivar messages: sentences for the owner: the result, and then any advice.
+    :ivar warning: why the folder would be a poor backup, or "".  It is the first of the ``messages``.
     """
 
     keeps_past: bool | None
     machine: str
     holds: str
     messages: tuple[str, ...]
+    warning: str = ""
 
 
 @frozen

@@ -39,7 +39,7 @@ from dfs.client.threaded.output_file import PIECE_LENGTH, OutputFile
 from dfs.client.upload.sources import properties_of
 from dfs.disk.real import RealDisk
 from dfs.fsspec.block_file import BlockFile
-from dfs.fsspec.many import get_together, goes_with_others, observer_of, put_together
+from dfs.fsspec.many import get_together, goes_with_others, make_local_folder, observer_of, put_together
 from dfs.protocol.errors import FolderNotEmpty
 from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.protocol.values import Properties
@@ -474,14 +474,14 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         if outfile is not None or isfilelike(lpath):
             super().get_file(rpath, lpath, callback=callback, outfile=outfile, **kwargs)
             return
-        os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
+        make_local_folder(os.path.dirname(os.path.abspath(lpath)))
         try:
             name = self._strip_protocol(rpath)
             self._reader(name).download(name, lpath, force=True, progress=observer_of(callback))
         except FileNotFound:
             if not self.isdir(rpath):
                 raise
-            os.makedirs(lpath, exist_ok=True)
+            make_local_folder(os.path.abspath(lpath))
 
     # ---- writing ---------------------------------------------------------------------------
 

@@ -70,10 +70,20 @@ def _make_folders(client: blocking.BlockingClient, names: Mapping[str, str]) -> 
         if names.get(folder) and not os.path.exists(folder):
             with suppress(FileNotFound, PermissionDenied):
                 mode = (client.stat(under(names[folder])).properties or Properties()).mode
-        try:
-            make_folder(RealDisk(), folder, mode)
-        except DiskError as error:
-            raise OSError(error.errno, error.reason, folder) from error
+        make_local_folder(folder, mode)
+
+
+def make_local_folder(folder: str, mode: int = 0) -> None:
+    """Make a folder and its parents, unless it is there.  Raises OSError.
+
+    ``os.makedirs`` calls itself for each parent, so it fails for the deepest names.
+    """
+    if os.path.isdir(folder):
+        return
+    try:
+        make_folder(RealDisk(), folder, mode)
+    except DiskError as error:
+        raise OSError(error.errno, error.reason, folder) from error
 
 
 def tree_of(name: str, path: str) -> tuple[str, str] | None:

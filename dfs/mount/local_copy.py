@@ -146,7 +146,7 @@ class LocalCopy:
         self.size = max(former, end)
         self._is_partial = True
 
-        # A long copy comes in several calls.  Another bucket shares it only in one piece.
+        # A long copy comes in several calls.  Joined, they are one part of the edit.
         for before in self.missing(start - 1, start):
             if before.file is not None and (before.file.file_id, before.offset) == (file.file_id, offset - 1):
                 whole = self.stored[self._overlap(start - 1, start).start]

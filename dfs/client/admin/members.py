@@ -6,6 +6,7 @@ A new member takes three steps: it becomes a learner, it copies the log while it
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 
 from dfs.client.context import Context
@@ -122,7 +123,9 @@ class Membership:
                 raise BadRequest(f"{found.leader} is the only voter", "add another one first with `dfs meta add`")
             to = max(others, key=lambda member: (member.alive, member.caught_up, member.match)).name
         elif not self._must_name(found, to).voter:
-            raise BadRequest(f"{to} is a learner and cannot lead", f"`dfs meta promote --name {to}` makes it a voter")
+            raise BadRequest(
+                f"{to} is a learner and cannot lead", f"`dfs meta promote --name {shlex.quote(to)}` makes it a voter"
+            )
         await self._context.ask(TransferLeadership(to), Done)
         return to
 
@@ -168,6 +171,6 @@ def _stuck(member: MemberInfo, last_index: int, timeout: float) -> Unavailable:
     where = f"holds {member.match} of {last_index} entries" if member.alive else f"does not answer at {member.address}"
     return Unavailable(
         f"{member.name} is a learner, but {where} and got no further for {timeout:g} s",
-        f"start it with `twistd dfs-meta --join`, then `dfs meta promote --name {member.name}`; "
-        f"or take it back: `dfs meta remove --name {member.name}`",
+        f"start it with `twistd dfs-meta --join`, then `dfs meta promote --name {shlex.quote(member.name)}`; "
+        f"or take it back: `dfs meta remove --name {shlex.quote(member.name)}`",
     )

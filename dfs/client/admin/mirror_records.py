@@ -14,8 +14,8 @@ from dfs.health.mirror_status import MirrorStatus
 from dfs.health.mirror_targets import title_and_flags
 from dfs.health.words import count
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
-from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Unavailable
+from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, MIRROR_NAME
 
 ALARM_AFTER = DEFAULT_ALARM_MS / 1000
 DISK_WORDS: dict[m.RemovableState, Any] = {
@@ -58,7 +58,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         is_encrypted=stored is not None and stored.is_encrypted,
         machine=details.machine,
         left_out=details.left_out,
-        disk=DISK_WORDS.get(details.disk) if target.startswith("/") else None,
+        disk=DISK_WORDS.get(details.disk) if target.startswith("/") and not details.shares_disk else None,
         tested_ms=details.test.at_ms if details.test else None,
         test_problem=_finding(details.test),
         shares_disk=details.shares_disk,
@@ -147,6 +147,13 @@ class MirrorRecords:
         if not key and (other := await self.keyed_mirror(name)):
             hint = "give that key, or one from `new_key` if it is lost"
             raise BadRequest(f"this cluster has a backup key already, which the mirror {other} uses", hint)
+
+    async def check_new_name(self, name: str) -> None:
+        """Raises BadRequest or FileExists unless a new mirror may have this name.  Call it before a key is saved."""
+        if not MIRROR_NAME.fullmatch(name) or len(name) > 64:
+            raise BadRequest("that cannot be the name of a mirror", "use 1 to 64 letters, digits, _, . and -")
+        if any(each.name == name for each in await self.list()):
+            raise FileExists(f"there is a mirror named {name} already", "choose another name, or change that one")
 
     async def keyed_mirror(self, besides: str = "") -> str:
         """The name of a mirror that has a backup key, or "" if the cluster has none yet."""

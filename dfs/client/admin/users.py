@@ -566,6 +566,16 @@ class Users:
             self._signing_keys[scope] = now + SIGNING_KEY_LIFE, given, key
         return given, key
 
+    async def token_key(self, access_key_id: str, day: str, region: str, service: str) -> m.SigningKey:
+        """For the console: the signing key of an access key, with the tokens that were ended.  It is never cached."""
+        number, token = key_and_token(access_key_id)
+        return await self._context.ask(m.GetSigningKey(number, day, region, service, token), m.SigningKey)
+
+    async def end_token(self, access_key_id: str, token: m.EndedToken) -> None:
+        """For the console: end a session or a shared link that this access key has signed."""
+        number, _ = key_and_token(access_key_id)
+        await self._context.mutate(lambda operation: m.EndToken(operation, number, token), m.Done)
+
     async def check_signature(self, access_key_id: str, text: bytes, signature: str) -> str | None:
         """
         For gateways: verify an S3 Version 2 signature.  Returns the id for ``acting_as``, or None if it is wrong.

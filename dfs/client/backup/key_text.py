@@ -5,12 +5,14 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from dfs.client.backup.stored_targets import Target
-from dfs.health.words import shell_word
+from dfs.health import Health
+from dfs.health.words import listed, shell_word
 
 KEY_FILE = "backup.key"
 
 TEXT = """\
-# This is the backup key of a dfs cluster. It opens all backups of that cluster.
+# This is the backup key of the dfs cluster {cluster}.
+# It opens all backups of that cluster.
 # Without it, an encrypted backup cannot be restored. Keep it secret, and away from the server.
 # It was made on {day}{purpose}.
 #
@@ -22,16 +24,34 @@ TEXT = """\
 """
 
 
-def key_text(key: str, wall_time: float, target: Target | None, file_name: str = KEY_FILE) -> str:
-    """The key's line below comments, in the form that `age` reads.  It has no secret of the target."""
+def cluster_title(health: Health) -> str:
+    """The words that tell one cluster from another: its id and its machines."""
+    layout = health.layout
+    machines = [layout.machine_name(host) for host in layout.machines]
+    return health.cluster_id + (f" on {listed(machines)}" if machines else "")
+
+
+def restore_command(target: Target | None, file_name: str = KEY_FILE) -> str:
+    """The command that restores everything from a target into a new cluster.  It has no secret."""
     words = ["dfs", "mirror", "restore", target.address if target else "TARGET", "--all", "--backup-key", file_name]
     if target:
         flags = {"--access-key": target.access_key, "--endpoint-url": target.endpoint_url, "--region": target.region}
         words += [word for flag, value in flags.items() if value for word in (flag, value)]
+    if target and target.address.startswith("/"):  # the folder belongs to the user of the service
+        words.insert(0, "sudo")
+    return _one_line(" ".join(map(shell_word, words)))
+
+
+def key_text(key: str, cluster: str, wall_time: float, target: Target | None, file_name: str = KEY_FILE) -> str:
+    """The key's line below comments, in the form that `age` reads.  It has no secret of the target.
+
+    :param cluster: as :func:`cluster_title` gives it.
+    """
     return TEXT.format(
+        cluster=_one_line(cluster),
         day=f"{datetime.fromtimestamp(wall_time, UTC):%Y-%m-%d}",
         purpose=_one_line(f" for the backup in {target.address}") if target else "",
-        restore=_one_line(" ".join(map(shell_word, words))),
+        restore=restore_command(target, file_name),
         quoted=_one_line(shell_word(file_name)),
         key=key,
     )

@@ -9,19 +9,21 @@ B2 may put a write before the delete that another process has made of that key w
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 
 from attrs import evolve
 
 from dfs.client.backup.options import Setup
 from dfs.client.backup.rounds.run import cut_text
 from dfs.client.backup.target import removable
-from dfs.client.backup.target.catalog import owner_of
+from dfs.client.backup.target.catalog import Catalog, owner_of
 from dfs.client.backup.target.locations import BucketLocation, directory_of, open_location
 from dfs.client.backup.target.safeguards import HISTORY_DAYS, give_history
-from dfs.client.backup.target.state import NotEncrypted
+from dfs.client.backup.target.state import NotEncrypted, State, StateDamaged, StateEncrypted
 from dfs.client.errors import BadRequest, DFSError, Unavailable
 from dfs.client.sync.bucket import Bucket
-from dfs.protocol.messages import MirrorTarget, Refusal, TargetVerdict
+from dfs.protocol.messages import ALL_BUCKETS, MirrorTarget, Refusal, TargetVerdict
+from dfs.protocol.security.backup_keys import key_id_in
 from dfs.runtime.errors import CommandFailed, UsageError
 
 PROBE_PREFIX = ".dfs-mirror.test-"  # 32 hexadecimal digits follow
@@ -45,6 +47,9 @@ async def probe(setup: Setup, prepares: bool) -> TargetVerdict:
     except NotEncrypted:
         hint = "choose an empty target, or add --no-encrypt to go on with this one"
         return _refused(BadRequest.code, f"{target.address} holds a backup that is not encrypted", hint)
+    except StateEncrypted:
+        hint = "choose an empty target, or encrypt with the key that you saved for it; --backup-key names its file"
+        return _refused(BadRequest.code, f"{target.address} holds an encrypted backup", hint)
     except DFSError as error:
         return _refused(error.code or Unavailable.code, error.message, error.hint)
     except (CommandFailed, UsageError) as error:
@@ -53,6 +58,15 @@ async def probe(setup: Setup, prepares: bool) -> TargetVerdict:
 
 def _refused(code: int, message: str, hint: str) -> TargetVerdict:
     return TargetVerdict(Refusal(code, cut_text(message), cut_text(hint)))
+
+
+def _with_copy(verdict: TargetVerdict, state: State, target: MirrorTarget) -> TargetVerdict:
+    """Add whose copy lies at the target, and which key opens its users."""
+    key_id = b""
+    if state.folder == ALL_BUCKETS:
+        with suppress(StateDamaged):  # then no key opens them, and the first round says so
+            key_id = key_id_in(Catalog.of(state, target.address).sealed_users)
+    return evolve(verdict, owner=owner_of(state), owner_folder=state.folder, key_id=key_id)
 
 
 async def _probe_folder(setup: Setup, target: MirrorTarget, prepares: bool) -> TargetVerdict:
@@ -69,7 +83,7 @@ async def _probe_folder(setup: Setup, target: MirrorTarget, prepares: bool) -> T
         verdict = evolve(verdict, folder_id=(await directory.mark()).id)
         if (state := await location.load()) is None:
             return evolve(verdict, free=await directory.free_bytes())
-    return evolve(verdict, owner=owner_of(state), owner_folder=state.folder)
+    return _with_copy(verdict, state, target)
 
 
 async def _probe_bucket(setup: Setup, target: MirrorTarget, prepares: bool) -> TargetVerdict:
@@ -96,7 +110,7 @@ async def _probe_bucket(setup: Setup, target: MirrorTarget, prepares: bool) -> T
         verdict = TargetVerdict(keeps_past=keeps_past)
         if prepares and not keeps_past and await give_history(bucket):
             verdict = TargetVerdict(keeps_past=True, warning=GAVE_HISTORY)
-        return evolve(verdict, owner=owner_of(state), owner_folder=state.folder) if state else verdict
+        return _with_copy(verdict, state, target) if state else verdict
 
 
 async def _delete_abandoned(bucket: Bucket) -> None:

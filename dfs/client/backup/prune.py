@@ -133,7 +133,7 @@ async def _prune_folder(source: BaseClient, name: str, location: Location, ask: 
 
     before = found.files
     try:
-        await for_each(setup.runtime.reactor, paths(), delete, setup.transfer.at_once)
+        await for_each(setup.runtime.reactor, paths(), delete, route.removals_at_once)
     finally:
         # A round may have written one of these names just before.  And a round takes an emptied bucket off the catalog.
         await source.mirrors.move(mirror, 0, MirrorStep.DOUBT)
@@ -168,7 +168,7 @@ async def _delete_copy(source: BaseClient, folder: str, location: Location, ask:
     async def delete(change: Change) -> None:
         await route.remove(change)
 
-    await for_each(setup.runtime.reactor, copies(), delete, setup.transfer.at_once)
+    await for_each(setup.runtime.reactor, copies(), delete, route.removals_at_once)
     return PruneResult(files, 0)
 
 

@@ -12,6 +12,7 @@ from dfs.client.backup.disk.service import RESERVE, DirectoryService
 from dfs.client.backup.target.locations import Location, comparison
 from dfs.client.base import BaseClient
 from dfs.client.sync.compare import Change, stored_listing
+from dfs.health.words import shell_word
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.units import format_size
 
@@ -39,8 +40,9 @@ async def make_room(
         return 0
     if (short := needed - replaced - sum(days.values())) > 0:  # replaced files go to the past, and can be erased next
         name = disk.mirror_name
+        word = shell_word(name)
         commands = (
-            f"`dfs mirror change {name} --leave-out BUCKET` and `dfs mirror prune {name} --bucket BUCKET --force`"
+            f"`dfs mirror change {word} --leave-out BUCKET` and `dfs mirror prune {word} --bucket BUCKET --force`"
         )
         message = f"the disk of {disk.url} is {format_size(short)} too small even without its past, so that stays"
         raise CommandFailed(

@@ -8,6 +8,7 @@ from dfs.client.backup.options import MirrorOptions, Setup
 from dfs.client.backup.probe import probe
 from dfs.client.backup.rounds.whole import MirrorRunner
 from dfs.client.results import RoundResult
+from dfs.health.words import shell_word
 from dfs.runtime.errors import CommandFailed
 
 
@@ -23,7 +24,8 @@ async def run_mirror(setup: Setup, options: MirrorOptions, machine: str = "") ->
     async with setup.folder_cluster() as client:
         opened = await client.mirrors.open_target(options.name, machine)
     if opened.is_served and not machine:
-        hint = f"`dfs mirror list` shows how far it is, and `dfs mirror change {options.name} --now` ends its pause"
+        word = shell_word(options.name)
+        hint = f"`dfs mirror list` shows how far it is, and `dfs mirror change {word} --now` ends its pause"
         raise CommandFailed(f"`dfs serve` runs the mirror {options.name} already", hint)
 
     target = opened.target

@@ -17,6 +17,7 @@ from dfs.client.folders import under, usage_of
 from dfs.client.names import check_name
 from dfs.client.past.history import milliseconds
 from dfs.client.results import MirrorSetUp, TargetTest
+from dfs.health.words import shell_word
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, Unavailable, UnknownRequest, VersionMismatch, error_of
 from dfs.runtime.concurrency import pause
@@ -138,18 +139,21 @@ def _keeps(folder: m.MirrorTarget) -> str:
 
 
 def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -> TargetTest:
-    messages = [
-        f"The target works. {_keeps(target)}" if target.is_folder else KEEPS_PAST[verdict.keeps_past],
-        verdict.warning,
-    ]
+    warning = verdict.warning if target.is_folder else ""
+    if target.is_folder:
+        messages = [warning or "The target works.", _keeps(target)]
+    else:
+        messages = [KEEPS_PAST[verdict.keeps_past], verdict.warning]
     messages.append(ENCRYPTED if target.is_encrypted else READABLE)
-    return TargetTest(verdict.keeps_past, machine, verdict.owner.partition(" ")[2], tuple(filter(None, messages)))
+    holder = verdict.owner.partition(" ")[2]
+    return TargetTest(verdict.keeps_past, machine, holder, tuple(filter(None, messages)), warning)
 
 
 def _who_copies(name: str, machine: str) -> str:
     if machine:
         return f"`dfs serve` on {machine} does the copying, and `dfs mirror list` shows how far it is."
-    return f"This cluster has no `dfs serve`, so nothing is copied until you keep `dfs mirror run {name}` running."
+    word = shell_word(name)
+    return f"This cluster has no `dfs serve`, so nothing is copied until you keep `dfs mirror run {word}` running."
 
 
 def _check_history(target: m.MirrorTarget, history: bool) -> None:
@@ -160,20 +164,27 @@ def _check_history(target: m.MirrorTarget, history: bool) -> None:
 def _added_disk(name: str, like: str) -> tuple[str, ...]:
     return (
         f"This disk is now the mirror {name}, with the settings and the backup key of {like}. The disks take turns.",
-        f"If this disk replaces the other one for good, run `dfs mirror remove {like}`.",
+        f"If this disk replaces the other one for good, run `dfs mirror remove {shell_word(like)}`.",
     )
 
 
 class MirrorTargets(MirrorRecords):
     """The calls of ``fs.mirrors`` that test, store and change a target."""
 
-    async def test_target(self, target: Target, *, encrypt: bool = True) -> TargetTest:
+    async def test_target(self, target: Target, *, encrypt: bool = True, key: str = "") -> TargetTest:
         """Test a target, and change nothing.  The `dfs serve` that would run the mirror does that, as its own user.
 
-        :param encrypt: as it would be given to :meth:`set_up`.  It only changes the advice.
+        :param encrypt: as it would be given to :meth:`set_up`.  Without a ``key`` it only changes the advice.
+        :param key: the backup key, for a target that holds an encrypted backup already.
         :raises DFSError: the target cannot be used.
         """
+        from dfs.protocol.security.backup_keys import BackupKey  # here, so that other commands start sooner
+
         stored, secrets = stored_form(target)
+        backup_key = BackupKey.parse(key) if key else None
+        if backup_key and encrypt:
+            stored = evolve(stored, is_encrypted=True)
+            secrets = evolve(secrets, encryption=backup_key.mirror_key.encode())
         machine, verdict = await self._test("", stored, secrets, prepares=False)
         if verdict.keeps_past is False:
             verdict = evolve(verdict, warning=MAY_GET_HISTORY)
@@ -211,7 +222,7 @@ class MirrorTargets(MirrorRecords):
             as it is.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         :param alarm_after: as for :meth:`add`.  The default is an hour, and for a folder seven days.
-        :param take_over: use the target although it holds the copy of another mirror.
+        :param take_over: use the target although it holds the copy of another mirror, or a plain one of another key.
         :param on_tested: is called when the target has passed.  After an error before that, no mirror was added.
         :raises FileExists: a mirror has this name, or the target holds the copy of another one.
         """
@@ -227,19 +238,20 @@ class MirrorTargets(MirrorRecords):
             raise cannot_encrypt("a mirror of one bucket", stored.address)
         backup_key = None
         public_key = b""
+        key_ids: tuple[bytes, ...] = ()
         if folder is None:
             await self._check_one_key(name, key)
             backup_key = chosen_key(key, self._context.runtime.entropy)
             public_key = (backup_key if encrypt else backup_key.for_plain).public_key
+            key_ids = backup_key.id, backup_key.for_plain.id
             if encrypt:
                 stored = evolve(stored, is_encrypted=True)
                 secrets = evolve(secrets, encryption=backup_key.mirror_key.encode())
-        if any(each.name == name for each in await self.list()):
-            raise FileExists(f"there is a mirror named {name} already", "choose another name, or change that one")
+        await self.check_new_name(name)
 
         top = m.ALL_BUCKETS if folder is None else under(folder)
         stored, test = await self._prepare(
-            name, top, left_out, stored, secrets, take_over, is_new=True, history=history
+            name, top, left_out, stored, secrets, take_over, is_new=True, history=history, key_ids=key_ids
         )
         if history and test.keeps_past is False:
             raise lacks_history(stored.address)
@@ -340,7 +352,7 @@ class MirrorTargets(MirrorRecords):
         name = turns.mirror_of_disk(mirrors, target, verdict.folder_id)
         if name not in ("", mirror.name):
             if has_settings or take_over:
-                hint = f"give these flags to `dfs mirror change {name}`"
+                hint = f"give these flags to `dfs mirror change {shell_word(name)}`"
                 raise FileExists(f"the disk at {target.address} belongs to the mirror {name}", hint)
             return (f"This disk belongs to the mirror {name} already. It needs no command to take its turn.",)
 
@@ -398,12 +410,20 @@ class MirrorTargets(MirrorRecords):
         take_over: bool,
         is_new: bool,
         history: bool = True,
+        key_ids: Collection[bytes] = (),
     ) -> tuple[m.MirrorTarget, TargetTest]:
-        """Test a target for the mirror ``name`` of ``folder``, and complete it with what the test has found."""
+        """Test a target for the mirror ``name`` of ``folder``, and complete it with what the test has found.
+
+        :param key_ids: of a new mirror's backup key.  A copy that has another key is refused, because the key that the
+            owner has saved would stop working with the next round.
+        """
         _check_history(target, history)
         machine, verdict = await self._test("" if is_new else name, target, secrets, prepares=history)
         await self._check_room(target, verdict, folder, left_out)
         tested = await self._as_tested(name, folder, target, machine, verdict, take_over)
+        if key_ids and verdict.key_id and verdict.key_id not in key_ids and not take_over:
+            hint = "give the key that you saved for it. If that is lost, give --take-over"
+            raise BadRequest(f"the backup in {target.address} was made with another backup key", hint)
         return tested, _described(target, machine, verdict)
 
     async def _check_room(

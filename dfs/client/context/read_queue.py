@@ -19,6 +19,7 @@ from twisted.python.failure import Failure
 
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.read_ahead import RecordReadAhead
 from dfs.protocol.digests import matches
 from dfs.protocol.messages import ChunkInfo, ReplicaPlace
 from dfs.runtime.interfaces import ISerialExecutor
@@ -60,6 +61,7 @@ class ReadQueue:
         self._gathered: list[_Read] = []
         self._gathered_length = 0
         self._is_flush_due = False
+        self._read_ahead = RecordReadAhead()
 
     def add(self, disk: IDisk, place: ReplicaPlace, piece: ChunkInfo) -> Deferred[bytes | None]:
         """Read a piece, and compare it with its committed hash.  Gives None if it has to be read otherwise."""
@@ -90,7 +92,8 @@ class ReadQueue:
         self._gathered = []
         self._gathered_length = 0
         timer = self._reactor.callLater(self._timeout, self._timed_out, reads)
-        self._executor.run(_read_all, reads).addBoth(self._job_ended, reads, timer)  # type: ignore[unused-awaitable]
+        job = self._executor.run(_read_all, reads, self._read_ahead)
+        job.addBoth(self._job_ended, reads, timer)  # type: ignore[unused-awaitable]
 
     def _timed_out(self, reads: Sequence[_Read]) -> None:
         self._on_trouble("it is slow")
@@ -113,7 +116,7 @@ def _answer(reads: Sequence[_Read]) -> None:
             read.done.callback(read.content)
 
 
-def _read_all(reads: Sequence[_Read]) -> None:
+def _read_all(reads: Sequence[_Read], read_ahead: RecordReadAhead) -> None:
     """Read the pieces, on the disk's thread.  Those that are missing or differ get no content.  Raises DiskError."""
     by_place = sorted(reads, key=attrgetter("place.path", "place.offset"))
     for (disk, path), of_file in groupby(by_place, attrgetter("disk", "place.path")):
@@ -124,6 +127,7 @@ def _read_all(reads: Sequence[_Read]) -> None:
         with closing(file):
             for read in of_file:
                 read.content = _verified(file, read.place.offset, read.piece)
+                read_ahead.note(disk, path, read.place.offset)
 
 
 def _verified(file: IDiskFile, offset: int, piece: ChunkInfo) -> bytes | None:

@@ -34,6 +34,7 @@ from dfs.protocol.messages import (
     LocatedExtent,
     ShownBy,
 )
+from dfs.protocol.security.partial_grants import range_of, window_of
 from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
 from dfs.runtime.concurrency import gather
 from dfs.runtime.locks import Lock, locked
@@ -134,8 +135,8 @@ class ChunkMap:
         content = extent.content
         shown_by = ShownBy(self.info.file_id, extent.start) if is_composed(self.info) else None
         index, within = divmod(extent.offset + offset - extent.start, content.chunk_size)
+        length = min(min(end, extent.start + extent.length) - offset, content.chunk_size - within)
         if extent.chunk is not None:
-            length = min(end, extent.start + extent.length) - offset
             return extent, ChunkRange(self.info.name, content.file_id, extent.chunk, within, length, shown_by)
 
         listed_at, chunks = self._pages.get(content.file_id, (0.0, {}))
@@ -143,7 +144,10 @@ class ChunkMap:
             chunks = await self._list_chunks(content.file_id, index - index % CHUNKS_PER_PAGE, shown_by)
             if index not in chunks:  # metadata may answer with fewer than it was asked for
                 chunks = await self._list_chunks(content.file_id, index, shown_by)
-        length = min(min(end, extent.start + extent.length) - offset, chunks[index].length - within)
+        elif not window_of(chunks[index].grant, index).covers(within, length):  # it came for another extent
+            count = (extent.offset + extent.length - 1) // content.chunk_size + 1 - index
+            chunks = await self._list_chunks(content.file_id, index, shown_by, min(count, CHUNKS_PER_PAGE))
+        length = min(length, chunks[index].length - within)
         return extent, ChunkRange(self.info.name, content.file_id, chunks[index], within, length, shown_by)
 
     async def fetch_small(self, offset: int, end: int) -> dict[FileId, bytes | None]:
@@ -163,16 +167,6 @@ class ChunkMap:
                 batch[extent.content.file_id] = extent.content, extent.chunk
         readings = [self._read_small(*each) for each in batch.values()]
         return dict(zip(batch, await gather(self._context.runtime.reactor, readings), strict=True))
-
-    async def cuts_content(self, offset: int, end: int) -> bool:
-        """Whether a range of the file includes some bytes of a content, but not all."""
-        while offset < end:
-            extent = await self._extent_at(offset)
-            length = min(end, extent.start + extent.length) - offset
-            if length < extent.content.size:
-                return True
-            offset += length
-        return False
 
     async def _extent_at(self, offset: int) -> Extent:
         now = self._context.runtime.reactor.seconds()
@@ -194,9 +188,11 @@ class ChunkMap:
                 return page.extents
         raise file_gone(self.info.name)
 
-    async def _list_chunks(self, content: FileId, first: int, shown_by: ShownBy | None) -> dict[int, ChunkInfo]:
+    async def _list_chunks(
+        self, content: FileId, first: int, shown_by: ShownBy | None, limit: int = CHUNKS_PER_PAGE
+    ) -> dict[int, ChunkInfo]:
         with suppress(FileNotFound):
-            chunks = (await self._context.read(ListChunks(content, first, CHUNKS_PER_PAGE, shown_by), ChunkPage)).chunks
+            chunks = (await self._context.read(ListChunks(content, first, limit, shown_by), ChunkPage)).chunks
             if chunks and all(chunk.index == index for index, chunk in enumerate(chunks, first)):
                 return self._keep(content, chunks)
         raise file_gone(self.info.name)
@@ -217,10 +213,12 @@ def _with_small_chunk(located: LocatedExtent) -> Extent:
 
 def _is_batched(extent: Extent, offset: int, end: int) -> bool:
     """Whether a read of this range fetches the extent in a batch.  That brings its whole chunk, which must not be much
-    more than is wanted.
+    more than is wanted, and which the grant must open.
     """
     wanted = min(end, extent.start + extent.length) - max(offset, extent.start)
-    return extent.chunk is not None and extent.chunk.length - wanted < MAX_SMALL
+    return (
+        extent.chunk is not None and extent.chunk.length - wanted < MAX_SMALL and range_of(extent.chunk.grant) is None
+    )
 
 
 def _covers(extents: Sequence[Extent], offset: int) -> bool:
@@ -234,23 +232,23 @@ class ChunkWalk:
         self.info = chunks.info
         self._chunks = chunks
         self._offset = offset
-        self._end = end
+        self.end = end
         self._hashes = hashlib.sha256()  # the digest of a plain file
         self._digest = NO_DIGEST  # the digest of a composed file
         self._batch: dict[FileId, bytes | None] = {}  # the latest batch of small pieces
 
     async def take(self) -> tuple[int, ChunkRange] | None:
         """The next chunk's range that lies within the walk, with its offset in the file.  None at the end."""
-        return await locked(self._chunks.lock, self._take) if self._offset < self._end else None
+        return await locked(self._chunks.lock, self._take) if self._offset < self.end else None
 
     async def _take(self) -> tuple[int, ChunkRange] | None:
         start = self._offset
-        if start >= self._end:
+        if start >= self.end:
             return None
-        extent, part = await self._chunks.locate(start, self._end)
-        if _is_batched(extent, start, self._end):
+        extent, part = await self._chunks.locate(start, self.end)
+        if _is_batched(extent, start, self.end):
             if part.file_id not in self._batch:
-                self._batch = await self._chunks.fetch_small(start, self._end)
+                self._batch = await self._chunks.fetch_small(start, self.end)
             part = evolve(part, fetched=self._batch.get(part.file_id))
 
         self._offset += part.length

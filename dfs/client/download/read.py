@@ -21,6 +21,7 @@ from dfs.client.errors import ChunkUnreachable, ChunkUnreadable
 from dfs.client.progress import Meter
 from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks
+from dfs.protocol.security.partial_grants import range_of
 
 MAX_RENEWED = 1024  # files whose renewed grants are kept
 FIRST_BACKOFF = 0.1  # at most, before the second round
@@ -46,7 +47,7 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
 
     listed = wanted.chunk.grant
     renewed = context.renewed.get(wanted.file_id)
-    if listed and renewed and renewed.expires_ms >= listed.expires_ms:
+    if listed and renewed and range_of(renewed) == range_of(listed) and renewed.expires_ms >= listed.expires_ms:
         wanted = evolve(wanted, chunk=evolve(wanted.chunk, grant=renewed))
     budget = RetryBudget(context, FIRST_BACKOFF)
     tries = Tries(budget.moved)

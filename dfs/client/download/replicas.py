@@ -22,6 +22,7 @@ from dfs.codec.record import record
 from dfs.protocol.errors import Cancelled, InternalError, ReplicaCorrupt
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica, ShownBy
+from dfs.protocol.security.partial_grants import WHOLE_CHUNK, window_of
 from dfs.protocol.values import PIECE, FileId, NodeState
 from dfs.runtime.concurrency import cancellable
 
@@ -61,18 +62,24 @@ class ChunkRange:
     length: int
     shown_by: ShownBy | None = None  # where the chunk is content of a composed file
     fetched: bytes | None = None  # the whole chunk, verified, if it came in a batch already
+    is_blinded: bool = False  # a shard for decoding, in which the bytes that the grant hides are blinded
 
     @property
     def whole(self) -> bool:
         """Whether the range covers the whole chunk."""
         return self.offset == 0 and self.length == self.chunk.length
 
+    @property
+    def is_cut(self) -> bool:
+        """Whether the grant hides some bytes of the chunk."""
+        return window_of(self.chunk.grant, self.chunk.index) != WHOLE_CHUNK
+
     def expected_of(self, node: str) -> Expected:
         """The range and hash that a read from ``node`` must deliver.  Servers send whole pieces, and only a whole chunk
         has a hash.
         """
         start = self.offset - self.offset % PIECE
-        sha256 = self.chunk.sha256 if self.whole else b""
+        sha256 = self.chunk.sha256 if self.whole and not self.is_blinded else b""
         return Expected(node, start, self.offset + self.length, self.chunk.length, sha256, self.chunk.fast_hash)
 
 
@@ -94,9 +101,8 @@ async def open_replica(context: Context, wanted: ChunkRange, destination: Destin
     connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
     try:
         sink = ChunkSink(context.runtime.threads, destination, wanted.expected_of(replica.node))
-        request = GetChunk(
-            wanted.file_id, chunk.index, chunk.generation, wanted.offset, wanted.length, chunk.grant, context.is_proof
-        )
+        named = wanted.file_id, chunk.index, chunk.generation
+        request = GetChunk(*named, wanted.offset, wanted.length, chunk.grant, context.is_proof, wanted.is_blinded)
         head, stream = await cancellable(connection.open_get(request, sink, context.idle_timeout))
         sink.attach(stream)
         if not isinstance(head, ChunkHead):

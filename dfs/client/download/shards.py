@@ -7,6 +7,8 @@ is decoded.  If one fails or is silent, other shards stand in for it:
 - A range is decoded from the same range of k shards, DECODE_WINDOW bytes at a time.  Each of them has the recorded hash
   in its footer, and its bytes are compared with their CRCs.  The result must give the parity again
   (:func:`dfs.codec.erasure.recover`), and a whole slice must also have the hash of its shard.
+
+Under a partial grant the other shards come blinded (doc/adr/partial-grants.md).  The range decodes all the same.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from dfs.client.errors import ChunkUnreadable
 from dfs.codec import erasure
 from dfs.protocol.digests import has_hash
 from dfs.protocol.messages import ChunkInfo, Replica, Stripe
+from dfs.protocol.security.partial_grants import window_of
 from dfs.protocol.values import BLOCK, PIECE, NodeState
 from dfs.runtime.concurrency import after, cancel_all, cancellable, gather
 from dfs.runtime.timeout import wait_at_most
@@ -141,11 +144,14 @@ class ShardFetch:
 
     async def _enough(self, start: int, end: int, positions: Iterable[int], moved: Moved) -> dict[int, Pieces]:
         """Read the same range from k of the shards at these positions.  Returns fewer if too many fail."""
-        return await self._collect({at: partial(self._read, at, start, end) for at in positions}, self._k, moved)
+        wanted = self._wanted
+        is_granted = window_of(wanted.chunk.grant, wanted.chunk.index).covers(wanted.offset, wanted.length)
+        read = partial(self._read, is_blinded=wanted.is_cut and is_granted)  # else the pad would pass for the bytes
+        return await self._collect({at: partial(read, at, start, end) for at in positions}, self._k, moved)
 
-    def _shard(self, position: int, start: int, end: int) -> ChunkRange:
+    def _shard(self, position: int, start: int, end: int, is_blinded: bool) -> ChunkRange:
         info = shard_of(self._wanted.chunk, self._stripe, position)
-        return evolve(self._wanted, chunk=info, offset=start, length=end - start)
+        return evolve(self._wanted, chunk=info, offset=start, length=end - start, is_blinded=is_blinded)
 
     def _is_sound(self, position: int) -> bool:
         return is_sound(self._context, self._stripe.shards[position].replicas)
@@ -201,9 +207,9 @@ class ShardFetch:
         await cancel_all(reactor, running.values())
         return {position: found.pop(position) for position in sorted(found)[:count]}
 
-    async def _read(self, position: int, start: int, end: int, moved: Moved) -> Pieces | None:
+    async def _read(self, position: int, start: int, end: int, moved: Moved, is_blinded: bool = False) -> Pieces | None:
         destination = PieceDestination(start, end - start)
-        fetch = Fetch(self._context, self._shard(position, start, end), self._tries, moved)
+        fetch = Fetch(self._context, self._shard(position, start, end, is_blinded), self._tries, moved)
         if not await fetch.run(destination):
             self._failed.add(position)
             return None

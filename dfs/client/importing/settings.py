@@ -27,7 +27,7 @@ from dfs.client.s3_formats.lifecycle import DAY_MS, rule_from_xml
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync.bucket import UNSUPPORTED, Bucket, Refused
 from dfs.client.sync.bucket_settings import Granted
-from dfs.health.words import count
+from dfs.health.words import count, shell_word
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.messages import EventRule, ExpiryRule, Locking, Rule, Versioning
 from dfs.protocol.messages.events import MAX_EVENT_RULES
@@ -341,7 +341,9 @@ class NotificationSetting(Setting[tuple[EventRule, ...]]):
                 self.left_out(f"the notification rule {element.findtext('Id') or number}: {error.message}")
         known = {each.target.name for each in (await self.client.notify.list()).deliveries} if rules else set()
         for name in sorted({rule.target for rule in rules} - known):
-            self.left_out(f"the notifications to {name}; type `dfs notify add URL --name {name}`, and import again")
+            self.left_out(
+                f"the notifications to {name}; type `dfs notify add URL --name {shell_word(name)}`, and import again"
+            )
         rules = list(dict.fromkeys(rule for rule in rules if rule.target in known))
         if len(rules) > MAX_EVENT_RULES:
             self.left_out(f"all notification rules but the first {MAX_EVENT_RULES}")

@@ -13,16 +13,15 @@ Any client may send parts.  An upload that gets none for ``DFS_UPLOAD_TTL`` is a
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 
 from attrs import evolve
 
-from dfs.client.download.chunk_map import ChunkMap, find_file
+from dfs.client.download.chunk_map import find_file
 from dfs.client.names import check_name
 from dfs.client.parts.recipes import RecipeQueue
 from dfs.client.progress import Observer
-from dfs.client.remote_file import RemoteFile
 from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import GivenProperties, UploadOptions, with_reserved_part
 from dfs.client.upload_route import Uploadable, upload_any
@@ -30,12 +29,10 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, TooManyParts, UploadGone
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
-from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.multipart import MAX_PARTS, PARTS_AT_ONCE
 from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.values import (
     ANYTHING,
-    CHUNK_SIZE,
     NOTHING,
     FileSpec,
     Lock,
@@ -46,7 +43,6 @@ from dfs.protocol.values import (
     with_checksums,
 )
 
-COPIED_AT_ONCE = 1 << 20
 NAMED_BYTES = 32 << 10
 """Of the sources' names in one request; servers take requests of 64 KiB from clients."""
 
@@ -126,45 +122,15 @@ class Multipart:
         return Part(number, result.file_id, result.size, now_ms, None)  # it was replaced or used up just now
 
     async def copy_part(
-        self,
-        upload: MultipartUpload,
-        number: int,
-        source: Source,
-        properties: Properties | None = None,
-        *,
-        store: Callable[[AsyncIterator[bytes], int], Awaitable[Part]] | None = None,
+        self, upload: MultipartUpload, number: int, source: Source, properties: Properties | None = None
     ) -> Part:
         """Make a part from a stored file, or from a range of it.  The part keeps these bytes, whatever happens to the
-        file.  A range from another bucket is read and stored anew, unless it consists of whole parts of its file.
-
-        :param store: for gateways: stores the part in that case.  It gets the bytes and their length.
+        file.
         """
         part = _part(upload, number)
-        if _may_be_excerpt(source, upload.name):
-            async with await self._open(source) as file:
-                end = file.size if source.length is None else source.offset + source.length
-                if end > file.size or source.offset > file.size:
-                    raise BadRequest(f"{source.name!r} has {file.size} bytes, not {max(end, source.offset)}")
-                chunks = ChunkMap(self._context, file.info)
-                if end - source.offset < file.size and await chunks.cuts_content(source.offset, end):
-                    pieces = _pieces(file, source.offset, end)
-                    if store is not None:
-                        return await store(pieces, end - source.offset)
-                    return await self.upload_part(upload, number, pieces, properties, chunk_size=CHUNK_SIZE)
-                source = evolve(source, version=file.info.file_id)  # a longer file may get the name meanwhile
-
         return await self._context.mutate(
             lambda operation: m.CopyPart(operation, upload.name, part, source, properties), Part
         )
-
-    async def _open(self, source: Source) -> RemoteFile:
-        """Open the file of a source.  Raises FileNotFound, PreconditionFailed."""
-        when = _when(source)
-        requests = self._requests if when is None else SharedRequests(evolve(self._context, when=when))
-        file = await RemoteFile.open(requests, source.name, 1, source.offset, source.length)
-        if source.version not in (0, file.info.file_id):
-            raise PreconditionFailed(f"{source.name!r} is another file by now")
-        return file
 
     async def parts(self, upload: MultipartUpload, after: int = 0) -> AsyncIterator[Part]:
         """List the parts of an upload whose numbers are above ``after``, in order."""
@@ -256,8 +222,7 @@ class Multipart:
             raise BadRequest(f"a file is composed of 1 to {MAX_PARTS} others, not {len(sources)}")
         if any(source.offset < 0 or (source.length or 0) < 0 for source in sources):
             raise BadRequest("offset and length are not negative")
-        is_long = len(sources) > PARTS_AT_ONCE or sum(len(source.name.encode()) for source in sources) > NAMED_BYTES
-        if is_long or any(_may_be_excerpt(source, target) for source in sources):
+        if len(sources) > PARTS_AT_ONCE or sum(len(source.name.encode()) for source in sources) > NAMED_BYTES:
             return await self._compose_in_steps(sources, target, replaces, properties, lock)
         try:
             file = await self._context.mutate(
@@ -301,21 +266,6 @@ class Multipart:
             with suppress(DFSError):  # then it expires; the caller is told the first error
                 await self.abort(upload)
             raise
-
-
-def _may_be_excerpt(source: Source, target: str) -> bool:
-    """Whether this is a range that goes to another bucket.
-
-    Whoever may read some bytes of a content gets a grant for all its chunks, and the target's readers may have no right
-    to the rest.  So such a range shares only whole contents.
-    """
-    is_range = source.offset > 0 or source.length is not None
-    return is_range and top_folder(source.name) != top_folder(target)
-
-
-async def _pieces(file: RemoteFile, start: int, end: int) -> AsyncIterator[bytes]:
-    for offset in range(start, end, COPIED_AT_ONCE):
-        yield await file.read_range(offset, min(COPIED_AT_ONCE, end - offset))
 
 
 def _when(source: Source) -> When | None:

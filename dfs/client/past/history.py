@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
@@ -13,10 +12,10 @@ from attrs import evolve, frozen
 
 from dfs.client.context import Context
 from dfs.client.errors import BadTime
-from dfs.client.folders import Folder, Folders, under
+from dfs.client.folders import PAGE_SIZE, Folder, Folders, under
 from dfs.client.names import check_name
 from dfs.client.past.times import FORMS, age_of, parse_time, show_time, with_zone
-from dfs.client.past.undo import Difference, DifferenceKind, Differences, Names, Undo, UndoResult, differs
+from dfs.client.past.undo import Difference, DifferenceKind, Differences, Names, Undo, UndoResult, compare_listings
 from dfs.client.past.versions import Versions
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
@@ -25,6 +24,7 @@ from dfs.protocol.errors import (
     FileNotFound,
     HistoryGone,
     Locked,
+    UnknownRequest,
 )
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import FolderRemoval, HistorySettings, Schedule, top_folder
@@ -101,15 +101,6 @@ def milliseconds(seconds: float) -> int:
     return round(seconds * 1000)
 
 
-def erases_left_snapshots(wanted: Sequence[Schedule], former: Sequence[Schedule], taken: Sequence[Snapshot]) -> bool:
-    """Whether a bucket that gets new schedules would lose snapshots that an ended schedule has left.  A schedule counts
-    all snapshots of its period as its own.
-    """
-    running = {each.every_ms for each in former}
-    counts = Counter(each.every_ms for each in taken)
-    return any(counts[each.every_ms] > each.count for each in wanted if each.every_ms not in running)
-
-
 class History:
     """``fs.history``: read, compare and restore the past of a folder.  Settings and snapshots belong to top folders,
     and to admins.
@@ -164,30 +155,51 @@ class History:
                 yield file
             after = files[-1].until
 
-    async def versions(self, name: str) -> list[KeptVersion]:
-        """The present file of a name and all that is kept of its past, newest first, as `dfs versions` shows it."""
-        kept = [
-            KeptVersion(each.info.last_change_ms, each.info, None, each.until, each.until_ms)
-            async for each in self.former(name)
-        ]
+    async def _newest_former(self, name: str, count: int) -> list[m.FormerFile]:
+        """The last ``count`` files of :meth:`former`, or more."""
+        check_name(name)
+        found: list[m.FormerFile] = []
+        while len(found) < count:
+            request = m.ListFormer(name, found[-1].until if found else 0, newest=min(count - len(found), PAGE_SIZE))
+            try:
+                page = await self._context.ask(request, m.FormerPage)
+            except UnknownRequest:  # a server of 0.7.0 lists only from the oldest
+                return [each async for each in self.former(name)]
+            if not page.files:
+                break
+            found += page.files
+        return found[::-1]
+
+    async def versions(self, name: str, *, limit: int | None = None) -> list[KeptVersion]:
+        """The present file of a name and all that is kept of its past, newest first, as `dfs versions` shows it.
+
+        :param limit: give only so many, and do not read the older ones.
+        """
+        if limit is None:
+            former = [each async for each in self.former(name)]
+        elif limit < 1:
+            raise BadRequest(f"the limit must be 1 or more, not {limit}")
+        else:
+            former = await self._newest_former(name, limit)
+        kept = [KeptVersion(each.info.last_change_ms, each.info, None, each.until, each.until_ms) for each in former]
         with suppress(FileNotFound):
             info = await self._client.stat(name)
             kept.append(KeptVersion(info.last_change_ms, info, None))
 
-        markers = []
-        ids = {}
+        markers: list[KeptVersion] = []
+        ids: dict[int, int] = {}
         if top_folder(name) and (await self._client.folders.info(top_folder(name))).settings.versioning:
-            async for version in Versions(self._context).list(name):
-                if version.name != name:
+            async for version in Versions(self._context).list(name, page_size=min(limit or PAGE_SIZE, PAGE_SIZE)):
+                if version.name != name or len(markers) + len(ids) == limit:
                     break
                 if version.info is None:
                     markers.append(KeptVersion(version.changed_ms, None, version.version_id))
                 else:
                     ids[version.info.file_id] = version.version_id
         files = [evolve(each, version_id=ids.get(each.info.file_id)) for each in reversed(kept) if each.info]
-        return sorted(
-            files + markers, key=lambda each: (bool(each.info and not each.until), each.since_ms), reverse=True
-        )
+        entries = files + markers
+        entries.sort(key=lambda each: (bool(each.info and not each.until), each.since_ms), reverse=True)
+        return entries[:limit]
 
     async def diff(
         self, prefix: str, before: Past, after: Past | None = None, *, partial: bool = False
@@ -195,16 +207,8 @@ class History:
         """The names with this prefix that differ between two moments, in byte order.  ``after`` is now unless given."""
         old = self._client.at(await self.moment(prefix, before, partial=partial)).list(prefix)
         later = self._client if after is None else self._client.at(await self.moment(prefix, after, partial=partial))
-        new = later.list(prefix)
-        left = await anext(old, None)
-        right = await anext(new, None)
-        while left or right:
-            name = min((info.name for info in (left, right) if info), key=str.encode)
-            found = Difference(name, *(info if info and info.name == name else None for info in (left, right)))
-            if differs(found):
-                yield found
-            left = await anext(old, None) if found.before else left
-            right = await anext(new, None) if found.after else right
+        async for each in compare_listings(old, later.list(prefix)):
+            yield each
 
     async def removed_folders(self, prefix: str, since: Past) -> dict[str, FolderRemoval]:
         """The top folders that were there at a moment and have lost their settings since, by being removed or renamed.

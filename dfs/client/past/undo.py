@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 import os
 import pickle
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from tempfile import SpooledTemporaryFile
@@ -130,6 +130,19 @@ def has_same_bytes(one: FileInfo, other: FileInfo) -> bool:
 def differs(found: Difference) -> bool:
     """Whether the two sides of a Difference differ in more than their checksums."""
     return found.kind is not DifferenceKind.PROPERTIES or _comparable(found.before) != _comparable(found.after)
+
+
+async def compare_listings(old: AsyncIterator[FileInfo], new: AsyncIterator[FileInfo]) -> AsyncIterator[Difference]:
+    """Yield the names that differ between two listings, which are in byte order."""
+    left = await anext(old, None)
+    right = await anext(new, None)
+    while left or right:
+        name = min((info.name for info in (left, right) if info), key=str.encode)
+        found = Difference(name, *(info if info and info.name == name else None for info in (left, right)))
+        if differs(found):
+            yield found
+        left = await anext(old, None) if found.before else left
+        right = await anext(new, None) if found.after else right
 
 
 @frozen

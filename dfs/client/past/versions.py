@@ -48,15 +48,23 @@ class Versions:
             left = limit - len(page.versions) - len(page.folders)
             request = m.ListVersions(prefix, delimiter, page.after, page.after_id, left)
             part = await self._context.ask(request, VersionPage)
-            page = evolve(part, versions=page.versions + part.versions, folders=page.folders + part.folders)
+            page = evolve(
+                part,
+                versions=page.versions + part.versions,
+                folders=page.folders + part.folders,
+                created_ms=page.created_ms + part.created_ms,
+            )
             if not part.more or len(part.versions) + len(part.folders) >= left:
                 return page
 
-    async def list(self, prefix: str = "") -> AsyncIterator[Version]:
-        """All versions and delete markers of the names with this prefix, by name and the newest first."""
+    async def list(self, prefix: str = "", *, page_size: int = PAGE_SIZE) -> AsyncIterator[Version]:
+        """All versions and delete markers of the names with this prefix, by name and the newest first.
+
+        :param page_size: how many are asked for at a time.
+        """
         page = VersionPage((), (), True, "", None)
         while page.more:
-            page = await self.page(prefix, after=page.after, after_id=page.after_id)
+            page = await self.page(prefix, after=page.after, after_id=page.after_id, limit=page_size)
             for version in page.versions:
                 yield version
 

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlencode
 from attrs import frozen
 
 from dfs.client.errors import BadRequest
-from dfs.client.s3_formats.s3_metadata import S3, checked
+from dfs.client.s3_formats.s3_metadata import OF_BUCKET, S3, checked
 from dfs.protocol.values import Properties
 
 KEY = f"{S3}cors"
@@ -104,4 +104,4 @@ def with_cors(properties: Properties, rules: Sequence[CorsRule]) -> Properties:
         if isinstance(rule.origins, str) or not (rule.origins and set() < set(rule.methods) <= set(METHODS)):
             raise BadCorsRule(f"each rule needs a list of origins, and methods out of {', '.join(sorted(METHODS))}")
     text = " ".join(urlencode(rule.elements(), doseq=True, safe=":/*") for rule in rules)
-    return checked(properties.changed({KEY: text})) if rules else properties.changed({KEY: None})
+    return checked(properties.changed({KEY: text}), OF_BUCKET) if rules else properties.changed({KEY: None})

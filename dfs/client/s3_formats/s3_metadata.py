@@ -26,6 +26,8 @@ DEFAULT_TYPE = "binary/octet-stream"
 MAX_TAGS = 10
 MAX_BUCKET_TAGS = 50
 MAX_TEXT = 255  # bytes of a key, and of the content type
+OF_FILE = "the metadata and tags of a file"
+OF_BUCKET = "the CORS rules, tags and website pages of a bucket"
 # Kept free in the properties, for the ETag and the checksum.
 SPARE_KEYS = 2
 SPARE_BYTES = 192
@@ -154,15 +156,22 @@ def with_tags(properties: Properties, tags: Sequence[tuple[str, str]], limit: in
     if not len(dict(tags)) == len(tags) <= limit or any(not 0 < len(key) <= 128 or len(v) > 256 for key, v in tags):
         raise BadTags(f"give up to {limit} different keys of 1 to 128 characters, values of up to 256")
     removed = dict.fromkeys(TAG + key for key, _ in tags_of(properties))
-    return checked(properties.changed({**removed, **{TAG + key: value for key, value in tags}}))
+    changed = properties.changed({**removed, **{TAG + key: value for key, value in tags}})
+    return checked(changed, OF_BUCKET if limit == MAX_BUCKET_TAGS else OF_FILE)
 
 
-def checked(properties: Properties) -> Properties:
-    """Return ``properties`` unchanged.  Raises BadRequest if they exceed the cluster's limits."""
+def checked(properties: Properties, what: str = OF_FILE) -> Properties:
+    """Return ``properties`` unchanged.  Raises BadRequest if they exceed the cluster's limits.
+
+    :param what: the user's words for them.
+    """
     keys = MAX_OWN - SPARE_KEYS
     length = MAX_PROPERTIES - SPARE_BYTES
     longest = max(len(text.encode()) for text in (properties.content_type, *(each.key for each in properties.own)))
-    if len(properties.own) > keys or length_of(properties) > length or longest > MAX_TEXT:
-        message = f"metadata and tags have at most {keys} keys and {length} bytes; a key or the type {MAX_TEXT} bytes"
-        raise MetadataTooLarge(message)
+    if len(properties.own) > keys:
+        raise MetadataTooLarge(f"{what} may have {keys} keys together, not {len(properties.own)}", "remove some")
+    if (found := length_of(properties)) > length:
+        raise MetadataTooLarge(f"{what} may have {length} bytes together, not {found}", "remove or shorten some")
+    if longest > MAX_TEXT:
+        raise MetadataTooLarge(f"a key or a content type may have {MAX_TEXT} bytes, not {longest}", "shorten it")
     return properties

@@ -116,7 +116,7 @@ class Coalescer(Generic[Part, Outcome]):
     def _gathers(self) -> bool:
         """Whether the next batch waits for more parts."""
         is_short = len(self._waiting) < min(self._ahead() / 2, self._max_parts)
-        if is_short and 2 * sum(self._weigh(each.part) for each in self._waiting) < self._max_weight:
+        if is_short and 2 * sum(self._weigh(each.part) for each in self._waiting) <= self._max_weight:
             self._gathering = self._gathering or self._reactor.callLater(self._linger, self.schedule_flush)
             if self._gathering.active():
                 return True

@@ -20,7 +20,7 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.transfer import HeldSource
 from dfs.client.upload.begin import UploadOptions, with_scheme
-from dfs.client.upload.shared import describe, move, slot_length
+from dfs.client.upload.shared import SlotWriter, slot_length
 from dfs.client.upload.sources import BufferedBody, ChunkBody, IReceivingSource, ISource
 from dfs.client.upload.upload import memory_weight, show_digest, upload_stream
 from dfs.protocol.errors import InternalError
@@ -105,29 +105,24 @@ async def _store(
     """Try once to store and commit the part.  None means that this try will never become the part."""
     size = body.length
     scheme = options.scheme
-    if (slot := shared.take(slot_length(size, scheme))) is None:
-        return None
-
     properties = options.final_properties() if options.final_properties else options.properties
     upload = NewUpload(options.name, size, options.replaces, properties, options.spec, options.part)
     shape = options.chunk_size_for(size), options.replication
     if isinstance(body, BufferedBody):  # moving empties the list, and a stream may still need the bytes
         body = evolve(body, segments=[*body.segments])
 
-    is_done = False
-    try:
-        moved = await context.runtime.threads.run(move, body, slot)
+    with SlotWriter(context, shared, body, scheme) as writer:
         try:
-            chunk = await describe(context, moved, scheme)
+            chunk = await writer.write()
         except InternalError as error:
             _log.warn("a part of {name} is coded again: {error}", name=options.name, error=error)
             return None
+        if chunk is None:
+            return None
         answer = await context.mutate(
-            lambda operation: StoreFiles(operation, *shape, (upload,), scheme, slot.address, (chunk,)), FilesStored
+            lambda operation: StoreFiles(operation, *shape, (upload,), scheme, writer.address, (chunk,)), FilesStored
         )
-        is_done = not answer.has_failed
-    finally:
-        shared.give_back(slot, is_done)
+        writer.is_done = not answer.has_failed
 
     if answer.has_failed:
         shared.hold_off("the servers did not store a part from it")

@@ -26,15 +26,13 @@ from dfs.client.download.download import (
 from dfs.client.errors import LocalFileError, OutputExists
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError, Locked, ReadOnly
-from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync, IWriteBack
+from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.shared_sync import sync_files_at_once, sync_folders_at_once
 from dfs.protocol.errors import DFSError
 from dfs.protocol.values import Properties
 
 MAX_GROUP = 128
 """Files that are synced together.  Each holds two descriptors until then."""
-
-MIN_SWEEP = 8
-"""Files for which it pays to write out the whole file system before each of them is synced."""
 
 
 @record
@@ -165,12 +163,8 @@ def _by_file_system(disk: IDisk, steps: Sequence[_Step]) -> list[list[_Step]]:
 def _sync_bytes(disk: IDisk, steps: Sequence[_Step]) -> None:
     files = [step.file for step in steps if step.file is not None]
     with _failing(*steps):
-        if len(files) > 1 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_together(files):
+        if sync_files_at_once(disk, files):
             return
-        if len(files) >= MIN_SWEEP and IWriteBack.providedBy(disk):
-            IWriteBack(disk).write_back(steps[0].folder)
-        for step, file in zip(steps, files, strict=True):  # so that the first sync commits the others too
-            file.begin_writeback(len(step.write.content), 0)
         for step, file in zip(steps, files, strict=True):
             with _failing(step):
                 file.sync()
@@ -189,7 +183,7 @@ def _sync_names(disk: IDisk, steps: Sequence[_Step]) -> None:
     folders = list(dict.fromkeys(step.folder for step in steps))
     with _failing(*steps):
         with suppress(ReadOnly):  # the first folder is a drop box
-            if len(folders) > 2 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_folders_together(folders):
+            if sync_folders_at_once(disk, folders):
                 return
         for folder in folders:
             with _failing(*(step for step in steps if step.folder == folder)):

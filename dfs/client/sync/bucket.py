@@ -11,6 +11,7 @@ import re
 from abc import ABC, abstractmethod
 from base64 import b64encode
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
 from functools import partial
 from io import BytesIO
@@ -219,6 +220,10 @@ class Service(ABC):
         result = await self.request(function)
         self._spacing.note(at["Bucket"], at["Key"])
         return result
+
+    def expecting_write(self) -> AbstractContextManager[None]:
+        """A context in which a small file is read and then written.  Other writes may wait to share its commit."""
+        return nullcontext()
 
     async def check_room(self, size: int) -> None:
         """Raises Full if a file of this size is known not to fit."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import stat as modes
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
-from typing import Any, Literal
+from typing import Any, Literal, TypeAlias
 
 from attrs import define, evolve, frozen
 
@@ -86,11 +86,14 @@ class Swap:
     """
 
     path: str
-    removals: AsyncIterator[Change]
+    removals: AsyncIterator[Step]
     copies: AsyncIterator[Step]
 
 
 Step = Change | Swap | Skipped
+
+Walk: TypeAlias = AsyncIterator["Step | Walk"]
+"""Steps in their order.  A walk among them stands for its own steps."""
 
 
 def local_level(folder: str, mounts: Collection[str]) -> Level:
@@ -156,6 +159,19 @@ async def stored_level(client: BaseClient, folder: str) -> Level:
         after = max(found)
 
 
+async def _flattened(walk: Walk) -> AsyncIterator[Step]:
+    """The steps of a walk and of the walks in it.  Folders can be nested deeper than Python's calls."""
+    walks = [walk]
+    while walks:
+        found = await anext(walks[-1], None)
+        if found is None:
+            walks.pop()
+        elif isinstance(found, Change | Swap | Skipped):
+            yield found
+        else:
+            walks.append(found)
+
+
 def always(path: str) -> bool:
     return True
 
@@ -187,10 +203,12 @@ class TreeComparison:
     has_same_bytes: Callable[[str, FileInfo], Awaitable[bool]] | None = None
     seen: Seen = Seen()
 
-    async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
-        """Yield the steps that make the target like the source, in an order in which they can be done.  A folder that
-        ``replaces`` a file is made even if all in it is left out.
-        """
+    def changes(self, is_new: bool = False) -> AsyncIterator[Step]:
+        """The steps that make the target like the source, in an order in which they can be done."""
+        return _flattened(self._folder_changes("", is_new, False))
+
+    async def _folder_changes(self, folder: str, is_new: bool, replaces: bool) -> Walk:
+        """The steps for one folder.  A folder that ``replaces`` a file is made even if all in it is left out."""
         source = await self.source(folder)
         target = {} if is_new else await self.target(folder)
         is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
@@ -224,14 +242,12 @@ class TreeComparison:
             elif counterpart in target:
                 yield await self._swap(path, entry, former, target[counterpart])
             else:
-                async for change in self._copies(path, entry, former):
-                    yield change
+                yield self._copies(path, entry, former)
 
         if self.delete:
             for name, entry in sorted(target.items()):
                 if name not in source and _counterpart(name) not in source:
-                    async for removal in self._removals(folder + name, entry):
-                        yield removal
+                    yield self._removals(folder + name, entry)
 
     async def _swap(self, path: str, entry: Entry, former: Entry | None, in_the_way: Entry) -> Swap | Skipped:
         """The step for a path that is a file on one side and a folder on the other."""
@@ -245,7 +261,7 @@ class TreeComparison:
                 return itself.skipped
 
         copies = self._copies(path, entry, former, replaces=True)
-        return Swap(path, self._removals(other_path, in_the_way), copies)
+        return Swap(path, _flattened(self._removals(other_path, in_the_way)), _flattened(copies))
 
     async def would_empty(self) -> bool:
         """Whether the source has nothing to copy while the target has something to delete.  A disk that is new or not
@@ -294,12 +310,9 @@ class TreeComparison:
                 return other
         return None
 
-    async def _copies(
-        self, path: str, entry: Entry, former: Entry | None, replaces: bool = False
-    ) -> AsyncIterator[Step]:
+    async def _copies(self, path: str, entry: Entry, former: Entry | None, replaces: bool = False) -> Walk:
         if path.endswith("/"):
-            async for change in self.changes(path, former is None, replaces):
-                yield change
+            yield self._folder_changes(path, former is None, replaces)
         else:
             try:
                 is_same = former is not None and await self._is_same(path, entry, former)
@@ -310,16 +323,17 @@ class TreeComparison:
 
     async def _is_spared(self, path: str, entry: Entry) -> bool:
         """Whether a path, or anything below it, must not be deleted."""
-        if entry.skipped or self.exclude.match(path) or not self.is_visible(path):
-            return True
-        if not path.endswith("/"):
-            return False
-        for name, each in (await self.target(path)).items():
-            if each.skipped or (name and await self._is_spared(path + name, each)):
+        waiting = [(path, entry)]
+        while waiting:
+            path, entry = waiting.pop()
+            if entry.skipped or self.exclude.match(path) or not self.is_visible(path):
                 return True
+            if path.endswith("/"):
+                level = await self.target(path)
+                waiting += [(path + name, each) for name, each in level.items() if name or each.skipped]
         return False
 
-    async def _removals(self, path: str, entry: Entry) -> AsyncIterator[Change]:
+    async def _removals(self, path: str, entry: Entry) -> Walk:
         """Yield the deletions that remove a path from the target.  A folder comes after its contents."""
         if entry.skipped or self.exclude.match(path):
             return
@@ -330,8 +344,7 @@ class TreeComparison:
         level = await self.target(path)
         itself = level.pop("", None)
         for name, each in sorted(level.items()):
-            async for change in self._removals(path + name, each):
-                yield change
+            yield self._removals(path + name, each)
         if itself is not None and not itself.skipped and self.is_visible(path):
             yield Change("delete", path, itself)
 

@@ -52,6 +52,11 @@ class Route(ABC):
     async def remove(self, change: Change) -> bool:
         """Delete a path from the target.  Returns whether it is gone.  Raises DFSError or OSError."""
 
+    @property
+    def removals_at_once(self) -> int:
+        """The number of paths that are deleted at once."""
+        return self.options.at_once
+
     async def clean_up(self, warn: Callable[[str, str], None]) -> None:
         """Remove from the target what interrupted copies have left, and no later one will use.  Call it after
         ``transfer``.  Raises Unavailable.
@@ -91,11 +96,13 @@ class Budget:
 
     :ivar large_files: a turn for each file above MAX_SMALL_FILE bytes that is in flight.
     :ivar long_files: a further turn for each of those that is above LONG_FILE bytes.
+    :ivar directory_reads: a turn for each file that is read for a directory, where many more wait for their commit.
     """
 
     def __init__(self, options: TransferOptions) -> None:
         self.large_files = Semaphore(options.at_once)
         self.long_files = Semaphore(options.long_at_once)
+        self.directory_reads = Semaphore(options.at_once)
         self._memory: dict[int, ByteSemaphore] = {}
 
     def memory(self, limit: int) -> ByteSemaphore:

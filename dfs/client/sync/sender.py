@@ -86,7 +86,6 @@ class Sender:
         if is_note(path):
             raise Refused("dfs keeps this name for its notes on open uploads", "rename it")
         if file.size <= PART_SIZE:
-            await self.bucket.service.check_room(file.size)
             await self._send_whole(path, await self._body(file, self._new_seed()))
             advance(file.size)
         elif (line := self.bucket.service.whole_line) is None:
@@ -140,11 +139,11 @@ class Sender:
         raise Refused(reason.message, reason.hint) from reason
 
     @asynccontextmanager
-    async def _held(self, body: _Body, offset: int, length: int) -> AsyncIterator[bytes]:
-        """Read a range of an object's bytes, and count it against MAX_HELD_BYTES while the context lasts."""
+    async def _held(self, length: int, read: Callable[[], Awaitable[bytes]]) -> AsyncIterator[bytes]:
+        """Read ``length`` bytes of an object, and count them against MAX_HELD_BYTES while the context lasts."""
         await self.route.budget.memory(MAX_HELD_BYTES).acquire(length)
         try:
-            yield await self._read(body, offset, length)
+            yield await read()
         finally:
             self.route.budget.memory(MAX_HELD_BYTES).release(length)
 
@@ -160,8 +159,17 @@ class Sender:
             del plain  # before the next is read
         return made.getvalue()
 
+    async def _read_whole(self, body: _Body) -> bytes:
+        """Read an object's bytes, if it has room.  Few files for a directory are between that check and their write."""
+
+        async def read() -> bytes:
+            await self.bucket.service.check_room(body.file.size)
+            return await self._read(body, 0, body.size)
+
+        return await (locked(self.route.budget.directory_reads, read) if self.bucket.service.is_directory else read())
+
     async def _send_whole(self, path: str, body: _Body) -> None:
-        async with self._held(body, 0, body.size) as data:
+        async with self._held(body.size, partial(self._read_whole, body)) as data:
             md5 = md5_of(data) if len(data) <= MAX_SMALL_FILE else await self.route.runtime.threads.run(md5_of, data)
             await self._in_any_form(body, md5.hex(), partial(self.bucket.send, "put_object", path, data, md5))
 
@@ -262,7 +270,7 @@ class Sender:
         async def send(number: int, offset: int, size: int) -> Part:
             if may_pause and self.route.long_files.is_paused:
                 raise Paused
-            async with self._held(body, offset, size) as data:
+            async with self._held(size, partial(self._read, body, offset, size)) as data:
                 try:
                     etag = await self.bucket.send(
                         "upload_part", note.path, data, UploadId=note.upload_id, PartNumber=number

@@ -10,7 +10,8 @@ from twisted.trial.unittest import TestCase
 from dfs.client.context.local_files import LONG_STEP_LENGTH, MAX_QUEUED_READS, STEP_LENGTH, LocalFiles
 from dfs.client.context.read_queue import MAX_JOB_READS
 from dfs.client.destination import MemoryDestination, PieceDestination
-from dfs.disk.real import RealDisk
+from dfs.disk.read_ahead import WINDOW
+from dfs.disk.real import MAX_ADVICE, RealDisk
 from dfs.protocol.messages import ChunkInfo, ReplicaPlace
 from dfs.runtime.real import real_runtime
 from dfs.runtime.threads import PoolThreads
@@ -69,6 +70,17 @@ class LocalFilesTests(TestCase):
         reads += [self.read(files, "hung") for _ in range(count)]
         self.assertEqual(await gatherResults(reads), [None, None] + [[CONTENT]] * count)
         self.assertEqual(self.machine.opened, 3)
+
+    async def test_read_ahead(self):
+        """Reads that go forward in a segment have the kernel fetch what follows, in pieces that it does not cut."""
+        with open(self.path, "wb") as file:
+            file.write(CONTENT * 10)
+        advised = []
+        self.patch(os, "posix_fadvise", lambda _, offset, length, advice: advised.append((length, advice)))
+        files = self.files(60.0)
+        for number in range(10):
+            self.assertEqual(await self.read(files, "sound", offset=number * len(CONTENT)), [CONTENT])
+        self.assertEqual(advised, [(MAX_ADVICE, os.POSIX_FADV_WILLNEED)] * (WINDOW // MAX_ADVICE))
 
     async def test_cancelled(self):
         """A reader that gives up does not harm the others of its job."""

@@ -1,9 +1,8 @@
 """A file of the cluster that is written from its beginning to its end, as a local one is.
 
 Nothing has the name before ``close``.  What was written goes out in pieces meanwhile, so a file of any size takes some
-40 MiB of memory: up to 8 chunks of 4 MiB on their way, one that is gathered, and MAX_QUEUED_PIECES pieces.  With the
-large chunks of a coded folder it is 130 MiB.  One that ends before the first piece is full shares its requests with
-others under way.
+40 MiB of memory: up to 8 chunks of 4 MiB on their way, one that is gathered, and MAX_QUEUED_PIECES pieces.  In a
+coded folder it is 130 MiB.  One that ends before the first piece is full shares its requests with others under way.
 
 Programs seldom use ``with`` on this file itself.  They use it on a wrapper (text, gzip, the files of fsspec and
 pandas), and a wrapper calls ``close`` after an exception too.  So that half a file is not stored,

@@ -11,12 +11,14 @@ reactor uses ``poll``, which keeps its list of sockets in the process; that of `
 from __future__ import annotations
 
 import atexit
+import inspect
 import os
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
 from concurrent.futures import wait as wait_for
 from functools import partial
+from operator import attrgetter
 from typing import Any, TypeVar, cast
 
 from twisted.internet.defer import Deferred
@@ -34,6 +36,10 @@ from dfs.runtime.errors import SettingError
 T = TypeVar("T")
 
 Work = Callable[[], Coroutine[Deferred[Any], Any, T]]
+Finder = Callable[[api.Client], Any]
+"""Finds a method, or a group of calls, at the client on the reactor's thread."""
+
+GROUP_MAKERS = frozenset({"only"})  # the calls of a group that return another group
 
 
 class ReactorThread:
@@ -227,30 +233,42 @@ class Calls:
     """A proxy of a group of calls, such as ``fs.folders``, for callers on other threads.  It has the same methods, but
     those that return an async iterator return a list here.
 
-    :param call: calls a method of the client by its dotted name, and returns the result or something to await.
+    :param call: calls the method that a Finder gives, and returns the result or something to await.
     """
 
-    def __init__(self, call: Callable[..., Any], part: str) -> None:
+    def __init__(self, call: Callable[..., Any], group: Finder) -> None:
         self._invoke = call
-        self._part = part
+        self._group = group
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         if name.startswith("_"):
             raise AttributeError(name)
-        return partial(self._invoke, f"{self._part}.{name}")
+        method = partial(self._method, name)
+        return partial(self._further_group if name in GROUP_MAKERS else self._invoke, method)
+
+    def _method(self, name: str, client: api.Client) -> Any:
+        return getattr(self._group(client), name)
+
+    def _further_group(self, method: Finder, /, *arguments: Any, **options: Any) -> Calls:
+        return Calls(self._invoke, lambda client: method(client)(*arguments, **options))
 
 
 def part(original: Any) -> Calls:
     """Wrap a property of :class:`dfs.client.api.Client` that holds a group of calls, for the blocking or the asyncio
     client.
     """
-    offered: Any = property(lambda self: Calls(self._invoke, original.fget.__name__), doc=original.__doc__)
+    group = attrgetter(original.fget.__name__)
+    offered: Any = property(lambda self: Calls(self._invoke, group), doc=original.__doc__)
     return cast(Calls, offered)
 
 
 async def outcome(found: Any) -> Any:
-    """Await the result of a client call.  The items of an async iterator are collected in a list."""
-    return [each async for each in found] if isinstance(found, AsyncIterator) else await found
+    """The result of a client call, whatever it has returned: a coroutine is awaited, the items of an async iterator
+    are collected in a list, and a plain value is the result already.
+    """
+    if isinstance(found, AsyncIterator):
+        return [each async for each in found]
+    return await found if inspect.isawaitable(found) else found
 
 
 class ThreadFile:

@@ -25,7 +25,7 @@ from dfs.client.progress import Meter
 from dfs.client.upload.placements import PlacementsAhead
 from dfs.client.upload.send import BodyContent, ChunkSender, hash_body
 from dfs.client.upload.servers import KnownServers
-from dfs.client.upload.shared import SlotBody, describe, move, slot_length
+from dfs.client.upload.shared import SlotWriter, slot_length
 from dfs.client.upload.sources import ChunkBody
 from dfs.client.upload.stripe import StripeWriter, memory_to_code
 from dfs.codec.record import record
@@ -51,11 +51,14 @@ from dfs.protocol.messages import (
     CommittedChunk,
     Placement,
     PutLabelled,
+    SharedChunk,
     StoreChunk,
     UploadGranted,
 )
 from dfs.protocol.redundancy import Scheme, can_be_coded
 from dfs.protocol.values import Description, Label
+from dfs.runtime.cleanup import Afterwards
+from dfs.runtime.flow_switch import FlowSwitch
 from dfs.runtime.locks import Semaphore, locked
 from dfs.runtime.periodic import call_every
 
@@ -117,6 +120,8 @@ class ChunkUploader:
         self._placements = PlacementsAhead(context, granted, count, scheme)
         self._servers = KnownServers(context)
         self._trying: dict[int, RetryBudget] = {}  # by chunk, for those that are on their way
+        self._queued: set[SlotWriter] = set()  # of the chunks that wait for a coder
+        self._none_queued = FlowSwitch()
         if context.shared_memory is not None and granted.placements:
             context.shared_memory.is_offered = granted.is_beside
 
@@ -161,34 +166,48 @@ class ChunkUploader:
             placement = await self._replace(placement, ())
 
         shared = self._context.shared_memory
-        slot = None
-        if shared is not None and placement.committed is None:
-            slot = shared.take(slot_length(body.length, placement.scheme))
-        if shared is None or slot is None:
+        if shared is None or not shared.is_usable or placement.committed is not None:
             return await self._send_until_stored(body, placement, budget, shards_sent)
 
-        is_done = False
-        try:
-            body = moved = await self._context.runtime.threads.run(move, body, slot)
-            if stored := await self._store_shared(moved, placement):
-                is_done = True
+        with SlotWriter(self._context, shared, body, placement.scheme) as writer:
+            if stored := await self._store_shared(writer, placement):
+                writer.is_done = True
                 return stored
-            return await self._send_until_stored(body, placement, budget, lambda: None)
-        finally:
-            shared.give_back(slot, is_done)
+            if writer.body is body:  # no slot was free
+                return await self._send_until_stored(body, placement, budget, shards_sent)
+            return await self._send_until_stored(writer.body, placement, budget, lambda: None)
 
-    async def _store_shared(self, body: SlotBody, placement: Placement) -> Stored | None:
+    async def wait_for_coders(self) -> None:
+        """Wait until no chunk of this upload waits for a coder.  To read further ahead would only touch new pages."""
+        await self._none_queued.passed()
+
+    async def _write_slot(self, writer: SlotWriter) -> SharedChunk | None:
+        def stop_waiting() -> None:
+            self._queued.discard(writer)
+            if not self._queued:
+                self._none_queued.open()
+
+        self._queued.add(writer)
+        self._none_queued.shut()
+        with Afterwards(stop_waiting):
+            return await writer.write(stop_waiting)
+
+    async def _store_shared(self, writer: SlotWriter, placement: Placement) -> Stored | None:
         """Store a chunk from shared memory.  Returns None if it has to go over sockets, where any error of the upload
         shows too.
         """
         context = self._context
-        named = (self._granted.file_id, body.index, placement.generation)
         try:
-            chunk = await describe(context, body, placement.scheme)
+            chunk = await self._write_slot(writer)
         except InternalError as error:
             _log.warn("a chunk is coded again: {error}", error=error)
             return None
-        answer = await context.ask(StoreChunk(*named, body.last, body.slot.address, chunk), CommitOutcomes)
+        if chunk is None:
+            return None
+
+        body = writer.body
+        named = (self._granted.file_id, body.index, placement.generation)
+        answer = await context.ask(StoreChunk(*named, body.last, writer.address, chunk), CommitOutcomes)
         if answer.outcomes != (CommitOutcome.COMMITTED,):
             if context.shared_memory is not None:
                 context.shared_memory.hold_off("the servers did not store a chunk from it")

@@ -8,6 +8,7 @@ ends the upload at once.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
@@ -21,6 +22,7 @@ from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.upload.begin import (
+    CODED_PARALLEL,
     PARALLEL,
     SENDERS,
     UploadOptions,
@@ -47,6 +49,7 @@ from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, R
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
 from dfs.runtime.byte_semaphore import ByteSemaphore
+from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.locks import Lock, locked
 
@@ -71,8 +74,8 @@ class Upload:
     """Stores the chunks of one granted upload in parallel, renews its lease meanwhile, and commits it.
 
     :param durable: as for :class:`dfs.client.upload.store_chunk.ChunkUploader`.
-    :param parallel: chunks in flight.  None takes PARALLEL, of which SENDERS are sent at once, and fewer while this
-        process has many uploads.
+    :param parallel: chunks in flight.  None takes PARALLEL, of which SENDERS are sent at once, or CODED_PARALLEL.  They
+        are fewer while this process has many uploads.
     :param scheme: the erasure code with which chunks are coded here, if metadata agrees.
     """
 
@@ -89,7 +92,7 @@ class Upload:
     ) -> None:
         count = None if source.size is None else -(-source.size // granted.chunk_size)
         senders = SENDERS
-        self._workers = PARALLEL
+        self._workers = PARALLEL if scheme is None else CODED_PARALLEL
         self._memory = context.upload_memory
         self._weight = memory_weight(context, scheme)
         if parallel is not None:
@@ -204,6 +207,7 @@ class Upload:
         Workers take turns here, so an upload has at most one body whose memory is not counted.  The body comes first,
         so a stream that is quiet for hours takes no memory from others.
         """
+        await self._storing.wait_for_coders()
         body: ChunkBody | None = self._first or await self._source.next_body()
         self._first = None
         if body is None:
@@ -315,6 +319,16 @@ async def upload_stream(
     chunk_size = options.chunk_size_for(None)
     if options.chunk_size is None and IResizableSource.providedBy(source):
         chunk_size = await source.choose_chunk_size(options.large_chunk)
+    with ExitStack() as stack:
+        if IReceivingSource.providedBy(source):  # or the link would be idle while the log is synced
+            stack.enter_context(Afterwards(source.close))
+            source.receive_ahead()
+        return await _create_and_upload(context, source, chunk_size, options, progress, began)
+
+
+async def _create_and_upload(
+    context: Context, source: ISource, chunk_size: int, options: UploadOptions, progress: Observer | None, began: float
+) -> UploadResult:
     while True:  # at most twice, because a stream outgrows its chunks only once
         options = evolve(options, chunk_size=chunk_size)
         granted = await create(context, options, source.size)

@@ -104,7 +104,7 @@ def rights_hint(path: str, error: DiskError) -> str:
     """The advice for a directory that this process may not use, or may not make."""
     if error.errno == errno.EROFS:
         return "repair the file system, and mount it writable"
-    user = _user_name(os.geteuid())
+    user = shell_word(_user_name(os.geteuid()))
     word = shell_word(path)
     give = f"`sudo mkdir -p {word}; sudo chown -R {user} {word}`, or on exFAT with the mount option uid={user}"
     return f"give the folder to {user} with {give}"

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from typing import Any, NamedTuple
 
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IDiskFile
 
 READ_LENGTH = 1 << 20
 MAX_LINE = 1 << 20
@@ -114,14 +114,20 @@ def read_line(disk: IDisk, path: str, version: Version) -> dict[str, Any]:
 def append(disk: IDisk, path: str, rows: Iterable[Mapping[str, Any]]) -> list[Line]:
     """Add lines to a log, and sync it.  The name of a new log is not synced."""
     with closing(disk.open(path, create=True)) as file:
-        start = file.size()
-        is_torn = start > 0 and file.pread(1, start - 1) != b"\n"
-        content = bytearray(b"!\n" if is_torn else b"")  # a line that only lacks its end must not come to count now
-        lines = []
-        for fields in rows:
-            line = encode(fields)
-            lines.append(Line(dict(fields), start + len(content), len(line)))
-            content += line + b"\n"
-        file.pwrite([content], start)
+        lines = write_lines(file, rows)
         file.sync()
+    return lines
+
+
+def write_lines(file: IDiskFile, rows: Iterable[Mapping[str, Any]]) -> list[Line]:
+    """Add lines to an open log.  They are not synced."""
+    start = file.size()
+    is_torn = start > 0 and file.pread(1, start - 1) != b"\n"
+    content = bytearray(b"!\n" if is_torn else b"")  # a line that only lacks its end must not come to count now
+    lines = []
+    for fields in rows:
+        line = encode(fields)
+        lines.append(Line(dict(fields), start + len(content), len(line)))
+        content += line + b"\n"
+    file.pwrite([content], start)
     return lines

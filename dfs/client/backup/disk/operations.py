@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from dfs.client.backup.disk import index
 from dfs.client.backup.disk.index import Version
-from dfs.client.backup.disk.store import Move, Store
+from dfs.client.backup.disk.store import Move, Store, check_depth
 from dfs.client.backup.disk.tree import Found
 from dfs.client.backup.disk.uploads import Upload, Uploads
 from dfs.client.errors import ChunkUnreadable, FileNotFound
@@ -179,6 +179,7 @@ class Operations:
         return {"Moved": self._session(True).store.move(moves)}
 
     def create_multipart_upload(self, **request: Any) -> Answer:
+        check_depth(request["Key"])  # the sender turns to an alias only before it has sent a part
         return {"UploadId": self._session(True).uploads.create(_lowered(request["Headers"]))}
 
     def _upload(self, request: Mapping[str, Any]) -> tuple[Session, Upload]:

@@ -10,21 +10,25 @@ mirror stays as it is.
 from __future__ import annotations
 
 import errno
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from typing import Any, TypeVar
+
+from twisted.internet.defer import CancelledError
 
 from dfs.client.backup.disk import names, volume
 from dfs.client.backup.disk.drives import Drives, nearest_owner, rights_hint
 from dfs.client.backup.disk.operations import DAMAGED, Operations, Session, Unreadable
-from dfs.client.backup.disk.store import BAD_NAME, Batch, Store
+from dfs.client.backup.disk.store import BAD_NAME, MAX_BATCH, Batch, Store
 from dfs.client.backup.disk.uploads import Uploads
 from dfs.client.backup.disk.volume import DiskAway, Mark, Unplugged
 from dfs.client.errors import ChunkUnreadable, DFSError, Unavailable
+from dfs.client.small.coalesce import Coalescer
 from dfs.client.sync.bucket import Full, Refused, Service
 from dfs.client.sync.long_files import LONG_FILE
 from dfs.client.sync.retries import RetryLimits
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly
+from dfs.health.words import shell_word
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, OtherUsersFolder, ThreadsStopped
 from dfs.runtime.interfaces import Runtime
@@ -40,6 +44,9 @@ LOCK_PATIENCE = 10
 
 HANG = 120.0
 """Seconds without an answer after which the user is told that the disk hangs."""
+
+GATHER_SECONDS = 1.0
+"""How long a staged change waits at most for those that are expected, so that they share one commit."""
 
 RESERVE = 4 << 20
 """Bytes that files leave free for the indexes and the states."""
@@ -84,6 +91,17 @@ class DirectoryService(Service):
         self._is_open = True
         self._calls = 0
         self._timer: Any = None
+        self._expected = 0  # small files that are being read, staged or committed
+        self._commits: Coalescer[tuple[Store, Batch], DFSError | CommandFailed | None] = Coalescer(
+            runtime.reactor,
+            self._commit_all,
+            key=lambda staged: None,
+            weigh=lambda staged: 0,
+            max_parts=MAX_BATCH,
+            max_weight=1,
+            ahead=lambda: 2 * self._expected,  # it gathers until half of that number waits
+            linger=GATHER_SECONDS,
+        )
 
         # These belong to the thread.
         self._drives = drives
@@ -110,7 +128,7 @@ class DirectoryService(Service):
         return await self.run(function, *arguments)
 
     async def write(self, at: Mapping[str, str], function: Callable[[], T]) -> T:
-        """Stage a change, and commit it with all that were staged meanwhile."""
+        """Stage a change, and commit it with all that were staged or expected meanwhile."""
         staged: list[tuple[Store, Batch]] = []
 
         def stage() -> T:
@@ -120,9 +138,50 @@ class DirectoryService(Service):
             return result
 
         with self._calling():
-            result = await self.request(stage)
-            await self.run(Store.commit, *staged[0])
+            try:
+                result = await self.request(stage)
+                error = await self._commits.add(staged[0])
+            except CancelledError:
+                self._commit_later(staged)
+                raise
+        if error is not None:
+            raise error
         return result
+
+    @contextmanager
+    def expecting_write(self) -> Iterator[None]:
+        self._expected += 1
+        try:
+            yield
+        finally:
+            self._expected -= 1
+            self._commits.schedule_flush()
+
+    def _commit_later(self, staged: list[tuple[Store, Batch]]) -> None:
+        """Commit a change whose writer has given up, before any further call.  So no later round overlooks it, and a
+        disk that has become full keeps what has fitted.  Nobody waits for the outcome.
+
+        :param staged: the thread may still have to fill it.
+        """
+
+        def commit() -> None:
+            for store, batch in staged:
+                if batch.error is None:
+                    store.commit(batch)
+
+        ending = self._executor.run(self._explained, commit)
+        unheard = DFSError, CommandFailed, ThreadsStopped
+        ending.addErrback(lambda failure: failure.trap(*unheard))  # type: ignore[unused-awaitable]
+
+    async def _commit_all(self, staged: Sequence[tuple[Store, Batch]]) -> list[DFSError | CommandFailed | None]:
+        """Commit the batches of these changes.  Returns for each change the error of its own batch, if any."""
+        errors: dict[Batch, DFSError | CommandFailed] = {}
+        for store, batch in dict.fromkeys(staged):
+            try:
+                await self.run(store.commit, batch)
+            except (DFSError, CommandFailed) as error:
+                errors[batch] = error
+        return [errors.get(batch) for _, batch in staged]
 
     def note_age(self, at: Mapping[str, str], answer: Mapping[str, Any]) -> None:
         """Do nothing: a disk takes two writes of one name at any pace."""
@@ -355,9 +414,8 @@ class DirectoryService(Service):
 
     def _full(self, size: int) -> Full:
         # A mirror's report has no hint, so the message has the advice.
-        todo = (
-            f"use a larger disk, or run `dfs mirror prune {self.mirror_name} --force`, which asks before it makes room"
-        )
+        mirror = shell_word(self.mirror_name)
+        todo = f"use a larger disk, or run `dfs mirror prune {mirror} --force`, which asks before it makes room"
         if size > LONG_FILE:  # shorter files may still fit
             return Full(f"the disk of {self.url} has no room for a file of {format_size(size)}; {todo}")
         return NoRoom(f"the disk of {self.url} is full; {todo}")

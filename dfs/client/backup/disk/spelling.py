@@ -7,6 +7,7 @@ that spelling for as long as it lies there.  Everything here blocks, and raises 
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 
 from dfs.disk.interfaces import FileStat
@@ -42,6 +43,9 @@ class Utf8Disk(RealDisk):
 
     def sync_folder(self, path: str) -> None:
         super().sync_folder(_spelled(path))
+
+    def sync_folders_together(self, paths: Sequence[str]) -> bool:
+        return super().sync_folders_together([_spelled(path) for path in paths])
 
 
 def _spelled(path: str) -> str:

@@ -1,6 +1,7 @@
 """Changes the files of a directory so that the disk may be pulled at any moment.
 
-A change is *staged*, and many are *committed* together, because a sync takes long on a spinning disk:
+A change is *staged*, and many are *committed* together, because a sync takes long on a spinning disk.  The changes of a
+batch take each step together, and share its sync:
 
 1. The new file is written beside its place, under the name ``.dfs-new-TIME``.  A deletion writes an empty one.
 2. That file and its name are synced.
@@ -25,8 +26,9 @@ One process writes at a time, and one thread of it.  Everything here blocks, and
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
+from itertools import islice
 from math import ceil
 from typing import Any, NamedTuple
 
@@ -37,9 +39,11 @@ from dfs.client.backup.disk.drives import Held
 from dfs.client.backup.disk.index import Version
 from dfs.client.backup.disk.tree import MAX_DEPTH, Directory, Tree, incoming_name
 from dfs.disk.errors import DiskError, DiskFull, NotFound
-from dfs.disk.interfaces import IDiskFile, ISharedSync
+from dfs.disk.interfaces import IDiskFile
+from dfs.disk.shared_sync import sync_files_at_once, sync_folders_at_once
 
 DAY_US = 86_400 * 10**6
+MAX_BATCH = 256  # changes.  Each holds a descriptor until its commit, and most processes may have 1024
 MAX_PATH = 3000  # bytes of a directory's path.  The kernel takes 4096 for all of a path
 MAX_DIRECTORY_NAMES = 2_000_000  # a directory is in memory whole, with about 700 bytes for each name
 BAD_NAME = (errno.EINVAL, errno.ENAMETOOLONG, errno.EILSEQ)
@@ -152,7 +156,8 @@ class Store:
         self._stage(key, self._disk.stat(source).length, etag, details, move)
 
     def delete(self, key: str) -> None:
-        self._commit_if_staged(key)
+        if key in self.batch.changes:
+            self.commit(self.batch)
         directory, name = self.tree.directory_of(key)
         if directory and (latest := directory.latest(name)) and not latest.is_deletion:
             self._stage(key, -1, "", {}, lambda path: self._disk.open(path, exclusive=True))
@@ -161,14 +166,11 @@ class Store:
         with suppress(DiskError):  # it is only for people.  On exFAT only the owner of the mount may set it
             self._disk.restore(path, modified_ns, 0)
 
-    def _commit_if_staged(self, key: str) -> None:
-        if key in self.batch.changes:
-            self.commit(self.batch)
-
     def _stage(
         self, key: str, size: int, etag: str, details: Mapping[str, Any], make: Callable[[str], IDiskFile]
     ) -> None:
-        self._commit_if_staged(key)
+        if key in self.batch.changes or len(self.batch.changes) >= MAX_BATCH:
+            self.commit(self.batch)
         self.tree.trim()
         self.tree.may_forget = False  # a directory that is read anew would take a staged file for a torn one
         try:
@@ -208,7 +210,7 @@ class Store:
 
     def _make_directory(self, parent: Directory, name: str) -> Directory:
         if parent.path.count("/") >= MAX_DEPTH or len(parent.path.encode()) > MAX_PATH:
-            raise DiskError(parent.path, "its path is too deep for a disk", errno.ENAMETOOLONG)
+            raise _too_deep(parent.path)
         _check_name_count(parent)
         disk_name = self._free_name(parent, name, True)
         path = self.tree.path(parent, disk_name)
@@ -250,39 +252,38 @@ class Store:
             _close_all(self.batch)
 
     def _commit(self, changes: list[Staged]) -> None:
-        files = [each.file for each in changes]
-        shared = ISharedSync(self._disk, None) if len(files) > 1 else None
-        if shared is None or not shared.sync_together(files):
-            for file in files:
-                file.sync()
-        for file in files:
-            file.close()
-
-        by_directory: dict[Directory, list[Staged]] = {}
-        for change in changes:
-            by_directory.setdefault(change.directory, []).append(change)
-        for directory in by_directory:
+        directories = dict.fromkeys(each.directory for each in changes)
+        for directory in directories:  # first, so that one commit of a journal does for all bytes and names
             self._disk.open(self.tree.path(directory, names.INDEX), create=True).close()
-        self._sync_directories(self.held.path + each.path for each in by_directory)
+        self._sync_files([each.file for each in changes])
+        for change in changes:
+            change.file.close()
+        self._sync_directories(self.held.path + each.path for each in directories)
 
-        for directory, staged in by_directory.items():
-            self._add_lines(directory, staged)
+        rows: dict[Directory, list[dict[str, Any]]] = {each: [] for each in directories}
+        for directory, name, version, details, _ in changes:
+            former = directory.latest(name)
+            if former and not former.length:  # it was found without a line, and needs one to be found in the past
+                rows[directory].append(directory.versions[name].pop().fields(name))
+            rows[directory].append(version.fields(name) | dict(details))
+        self._append(rows)
         self._finish([(each.directory, each.name) for each in changes])
 
-    def _add_lines(self, directory: Directory, changes: list[Staged]) -> None:
-        rows = []
-        for change in changes:
-            former = directory.latest(change.name)
-            if former and not former.length:  # it was found without a line, and needs one to be found in the past
-                rows.append(directory.versions[change.name].pop().fields(change.name))
-            rows.append(change.version.fields(change.name) | dict(change.details))
-        self._append(directory, rows)
+    def _append(self, rows: Mapping[Directory, list[dict[str, Any]]]) -> None:
+        """Add lines to the indexes of directories, durably.  The name of a new index is not synced."""
+        left = iter(rows)
+        while group := list(islice(left, MAX_BATCH)):
+            with ExitStack() as opened:
+                paths = [self.tree.path(each, names.INDEX) for each in group]
+                files = [opened.enter_context(closing(self._disk.open(path, create=True))) for path in paths]
+                written = [index.write_lines(file, rows[each]) for each, file in zip(group, files, strict=True)]
+                self._sync_files(files)
 
-    def _append(self, directory: Directory, rows: Iterable[Mapping[str, Any]]) -> None:
-        for line in index.append(self._disk, self.tree.path(directory, names.INDEX), rows):
-            told = index.version_in(line)
-            assert told is not None
-            directory.add(*told)
+            for directory, lines in zip(group, written, strict=True):
+                for line in lines:
+                    told = index.version_in(line)
+                    assert told is not None
+                    directory.add(*told)
 
     def _finish(self, changed: list[tuple[Directory, str]]) -> None:
         """Carry out the last lines of these names: move their former files away, and give the new ones their names."""
@@ -314,9 +315,16 @@ class Store:
         self._disk.rename(source, target)
         return True
 
+    def _sync_files(self, files: Sequence[IDiskFile]) -> None:
+        if not sync_files_at_once(self._disk, files):
+            for file in files:
+                file.sync()
+
     def _sync_directories(self, paths: Iterable[str]) -> None:
-        for path in dict.fromkeys(paths):
-            self._disk.sync_folder(path)
+        distinct = list(dict.fromkeys(paths))
+        if not sync_folders_at_once(self._disk, distinct):
+            for path in distinct:
+                self._disk.sync_folder(path)
 
     def _settle(self, directory: Directory) -> None:
         """Finish or remove the torn changes of a directory that was just read."""
@@ -389,11 +397,9 @@ class Store:
         plan.keys[move.source] = move.key
 
     def _carry_out(self, plan: _Moves) -> None:
-        for directory, rows in plan.new_lines.items():
-            self._append(directory, rows)
+        self._append(plan.new_lines)
         self._sync_directories(self.held.path + each.path for each in plan.new_lines)
-        for directory, rows in plan.former_lines.items():
-            self._append(directory, rows)
+        self._append(plan.former_lines)
 
         for source, target in plan.paths.items():
             self._disk.rename(source, target)
@@ -413,7 +419,7 @@ class Store:
                 directory.taken.discard(names.folded(latest.file, self._is_strict))
                 rows.append(deletion.fields(name))
         if rows:
-            self._append(directory, rows)
+            self._append({directory: rows})
 
     # ---- the past
 
@@ -491,6 +497,16 @@ class Store:
             file.sync()
         self._disk.rename(next_path, path)
         self._disk.sync_folder(self.held.path + directory.path)
+
+
+def check_depth(key: str) -> None:
+    """Raise DiskError if a key lies below more directories than the store makes."""
+    if key.count("/") > MAX_DEPTH:
+        raise _too_deep(key)
+
+
+def _too_deep(path: str) -> DiskError:
+    return DiskError(path, "its path is too deep for a disk", errno.ENAMETOOLONG)
 
 
 def _check_name_count(directory: Directory) -> None:

@@ -94,6 +94,8 @@ class Tree:
         self._is_strict = is_strict
         self._settle = settle
         self._known: dict[str, Directory] = {}  # the least recently used first
+        self._new_directories = 0  # read since the last trim
+        self._new_names = 0
         self.may_forget = True
 
     # ---- paths on the disk
@@ -150,8 +152,12 @@ class Tree:
         """The directory with this path on the disk.  Raises NotFound."""
         directory = self._known.pop(path, None)
         if directory is None or (self._settle is None and directory.signature != self._signature(path)):
-            self.trim(path)
+            # A trim looks at all known directories, so many small ones share one.
+            if self._new_directories >= MAX_DIRECTORIES // 10 or self._new_names >= min(LARGE, MAX_NAMES // 10):
+                self.trim(path)
             directory = self._read(path)
+            self._new_directories += 1
+            self._new_names += directory.name_count
         self._known[path] = directory
         return directory
 
@@ -180,6 +186,7 @@ class Tree:
         """
         if not self.may_forget:
             return
+        self._new_directories = self._new_names = 0
         large = [each for each in self._known.values() if each.name_count >= LARGE]
         small = [each for each in self._known.values() if each.name_count < LARGE]
         self._forget_oldest(large, path, MAX_LARGE, inf)

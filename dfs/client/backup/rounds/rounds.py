@@ -391,7 +391,7 @@ class Round:
                 self._fail(change.path, DELETE, error)
 
         changes = self._last_copies.allowed(self._only("delete", self._compared(paths, delete=True)))
-        async for batch in batches(changes, self._setup.transfer.at_once):
+        async for batch in batches(changes, self._route.removals_at_once):
             await gather(self._setup.runtime.reactor, map(remove, batch))
 
     async def _delete_leftovers(self) -> None:

@@ -30,6 +30,7 @@ from dfs.client.folders import under
 from dfs.client.results import RoundResult
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.route import RateLimit
+from dfs.health.words import shell_word
 from dfs.protocol.messages import MAX_MIRROR_TEXT, Mirror, MirrorReport, MirrorStep
 from dfs.runtime.concurrency import after, gather, pause
 from dfs.runtime.errors import CommandFailed, UsageError
@@ -148,7 +149,7 @@ class Runner:
                 if mirror.runner == self._number or not self._options.once or self._is_usual_target(mirror):
                     problem = "" if isinstance(error, Unplugged) else cut_text(error.message)
                     await self._report(client, mirror, MirrorStep.REPORT, problem=problem)
-                    await self._disk.fail(client, mirror, error)
+                    await self._disk.fail(self._setup, client, mirror, self._options.target, error)
             raise
 
     async def _prepare_directory(self, client: BaseClient, mirror: Mirror) -> None:
@@ -357,7 +358,7 @@ class Runner:
             reason = "a file that cannot be read was deleted or replaced"
             reason = f"most of {mirror.folder or '/'} is gone" if work.is_mass_delete else reason
             held = DFSError(f"{reason}, so the deletes are held back")
-            hint = f"if you mean them, run `{self._confirmation(mirror)} --count {work.held}`"
+            hint = f"if you mean them, run `{self._confirmation(mirror)} --count {work.held:d}`"
             self._observer.problem(held, hint)
 
         result = work.result(self._reactor.seconds() - began)
@@ -373,7 +374,7 @@ class Runner:
         self._retry_at = self._reactor.seconds() + self._retry_after
 
     def _confirmation(self, mirror: Mirror) -> str:
-        return f"dfs mirror confirm {mirror.name}"
+        return f"dfs mirror confirm {shell_word(mirror.name)}"
 
     async def _ending_state(self, work: Round, mirror: Mirror, location: Location, settings: dict[str, Any]) -> State:
         """The state that a round saves when it has run to its end."""

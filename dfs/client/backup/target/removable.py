@@ -121,7 +121,7 @@ def _objection(drives: Drives, path: str, disks: list[DiskInfo]) -> str:
         if (risk := risk_of(mount)) and risk.durability is Durability.TRANSIENT:
             return f"{path} is on {risk.description}."
         if mount.point == "/":
-            todo = "remove this mirror, mount that disk, and add the mirror again"
+            todo = "mount it before you add the mirror. Remove a mirror that was added without it"
             return f"{path} is on the system's disk. If another disk belongs there, {todo}."
     return ""
 
@@ -220,16 +220,24 @@ async def wait_for_disk(setup: Setup, path: str, absence: DiskAway, seconds: flo
             await pause(reactor, POLL_INTERVAL)
 
 
+def _state_at_rest(drives: Drives, path: str) -> RemovableState:
+    """The state of a folder's disk while nothing is written.  The system's disk is never safe to unplug.  Blocks."""
+    with suppress(DiskError):  # only another disk can be so broken that its mount is not found
+        if drives.mount_of(path).point == "/":
+            return RemovableState.UNKNOWN
+    return RemovableState.SAFE_TO_UNPLUG
+
+
 class DiskNotes:
     """Watches the target's disk, and tells the cluster when its state changes.  For other targets it does nothing."""
 
     def __init__(self, has_disk: bool) -> None:
         self._has_disk = has_disk
-        self._told = RemovableState.UNKNOWN
+        self._told: RemovableState | None = None
 
     async def _tell(self, client: BaseClient, mirror: Mirror, state: RemovableState) -> None:
         if self._has_disk and state is not self._told:
-            self._told = RemovableState.UNKNOWN  # if the answer is lost, either may hold
+            self._told = None  # if the answer is lost, either may hold
             with suppress(UnknownRequest, VersionMismatch):  # a cluster that is being upgraded keeps no such note
                 await client.mirrors.note(mirror, disk=state)
             self._told = state
@@ -242,7 +250,7 @@ class DiskNotes:
         if service := directory_of(location):
             await service.let_go()
             await service.check_present()
-            await self._tell(client, mirror, RemovableState.SAFE_TO_UNPLUG)
+            await self._tell(client, mirror, await service.run(_state_at_rest, location.setup.drives, service.url))
 
     async def pause(self, location: Location, seconds: float) -> None:
         """Wait between two looks for changes.  Raises DiskAway as soon as the disk has gone."""
@@ -254,7 +262,11 @@ class DiskNotes:
             seconds -= POLL_INTERVAL
         await pause(reactor, seconds)
 
-    async def fail(self, client: BaseClient, mirror: Mirror, error: Exception) -> None:
+    async def fail(self, setup: Setup, client: BaseClient, mirror: Mirror, target: str, error: Exception) -> None:
         """Call this once the location is closed."""
-        is_away = isinstance(error, DiskAway)
-        await self._tell(client, mirror, RemovableState.ABSENT if is_away else RemovableState.SAFE_TO_UNPLUG)
+        if isinstance(error, DiskAway):
+            await self._tell(client, mirror, RemovableState.ABSENT)
+        elif self._has_disk:
+            async with directory_service(setup, target) as service:
+                state = await service.run(_state_at_rest, setup.drives, service.url)
+            await self._tell(client, mirror, state)

@@ -82,7 +82,7 @@ def plain_folder(where: str) -> OtherKey:
 
 
 def wrong_key(where: str) -> OtherKey:
-    hint = "give the key that `dfs mirror add` saved for it; a mirror with another key needs a new target"
+    hint = "give the key that you saved for it; a mirror with another key needs a new target"
     return OtherKey(f"the backup in {where} is encrypted with another backup key", hint, 7)
 
 

@@ -21,6 +21,7 @@ from dfs.client.backup.disk import names, store
 from dfs.client.backup.disk.service import HANG
 from dfs.client.backup.mirrors import Target
 from dfs.client.backup.options import Setup
+from dfs.client.backup.target import removable
 from dfs.client.backup.test.test_lost import lose_files
 from dfs.client.backup.test.test_rounds import MirrorCase
 from dfs.client.errors import BadRequest, HistoryGone, Unavailable
@@ -33,6 +34,10 @@ from dfs.test.marks import slow
 
 RUN = "run m /mnt/usb/backup --interval 1"
 DAY = 86_400
+
+
+async def refuse(*given):
+    raise Unavailable("the target fails")
 
 
 class UsbCase(MirrorCase):
@@ -63,6 +68,16 @@ class UsbCase(MirrorCase):
 
 
 class CommandTests(UsbCase):
+    def test_deep_names(self):
+        """Files below more folders than the disk takes come back too, also those that are sent in parts."""
+        self.patch(sender, "PART_SIZE", 4)
+        for depth in (150, 2000):
+            self.put("d/" * depth + "small", content=b"1")
+            self.put("e/" * depth + "large", content=b"in three parts")
+        self.round()
+        self.mirror("restore /mnt/usb/backup dfs:b")
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
+
     def test_too_many_names(self):
         """A folder at the limit is refused new files and subfolders.  Its other changes are copied."""
         self.put("sub/first")
@@ -224,6 +239,11 @@ class CommandTests(UsbCase):
         unknown_mount_point = self.patch(self.socket, "lacks_its_disk", lambda path: False)
         self.assertIn("system's disk", " ".join(self.do(self.fs.mirrors.set_target("m", target))))
         self.mirror("run m --once")
+        self.assertIsNone(self.status().disk)  # the system's disk is never safe to unplug
+        failure = self.patch(removable, "note_shared_disk", refuse)
+        self.refusal(Unavailable, "run m --once")
+        self.assertEqual((self.status().problem, self.status().disk), ("the target fails", None))
+        failure.restore()
         unknown_mount_point.restore()
         self.assertIn("system's disk", self.refusal(Unavailable, "run m --once"))
 
@@ -322,4 +342,5 @@ class AlarmTests(SynchronousTestCase):
 
     def test_failing(self):
         """A disk that is there and fails, for example because it is full, raises the alarm after an hour."""
-        self.assertIn("has failed", self.alarm(m.RemovableState.SAFE_TO_UNPLUG, 0, 2))
+        for disk in m.RemovableState.SAFE_TO_UNPLUG, m.RemovableState.UNKNOWN:
+            self.assertIn("has failed", self.alarm(disk, 0, 2))

@@ -203,3 +203,4 @@ class OwnDiskTests(UsbCase):
             self.round()
             found = [each.folder for each in self.do(self.fs.mirrors.unprotected()).buckets]
             self.assertEqual((self.status().shares_disk, found), (is_shared, missing))
+            self.assertEqual(self.status().disk, None if is_shared else "safe to unplug")

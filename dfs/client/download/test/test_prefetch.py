@@ -81,6 +81,26 @@ class StreamTests(Case):
         self.assertEqual({count for each in self.begun for count in each.values()}, {1})
         self.assertEqual(max(map(len, self.begun)), 4)
 
+    def test_jump(self):
+        """A stream that jumps into a shard reads only a short head before its first bytes.  A whole shard and the part
+        of a parallel download are not cut.
+        """
+        self.patch(prefetch, "HEAD_LENGTH", 1024)
+        self.patch(prefetch, "PIECE", 512)
+        start = 5 * SHARD + 100
+        for offset, end, first_length in (
+            (start, len(CONTENT), 1536 - 100), (5 * SHARD, len(CONTENT), SHARD), (start, 7 * SHARD, SHARD - 100),
+        ):  # fmt: skip
+            self.begun.clear()
+            walk = self.file._chunks.walk(offset, end)
+            stream = prefetch.Prefetch(self.fs._context, walk, MemoryDestination, 4, None, SHARD, lambda *_: True)
+            got = self.go(stream.next()).data
+            self.assertEqual(len(got), first_length)
+            self.assertLessEqual(len(self.begun), 2)  # the second has only begun
+            while (portion := self.go(stream.next())) is not None:
+                got += portion.data
+            self.assertTrue(got == CONTENT[offset:end])
+
     def test_fast_disks(self):
         """While each portion comes quickly, the read-ahead stays short although the reader waits."""
         self.patch(prefetch, "FAST_RATE", SHARD / (2 * READ_SECONDS))

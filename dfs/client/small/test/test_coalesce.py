@@ -53,9 +53,9 @@ class GatheringTests(SynchronousTestCase):
             self.clock.advance(0)
 
     def test_half_of_those_ahead(self) -> None:
-        """Behind six parts a batch leaves with its third, or as soon as it is half full."""
-        self.add(1, 2, 3, 4, 50)
-        self.assertEqual((self.sent, self.clock.getDelayedCalls()), ([[1, 2, 3], [4, 50]], []))
+        """Behind six parts a batch leaves with its third, or once it is more than half full."""
+        self.add(1, 2, 3, 4, 50, 50, 50)
+        self.assertEqual((self.sent, self.clock.getDelayedCalls()), ([[1, 2, 3], [4, 50], [50, 50]], []))
 
     def test_those_ahead_end(self) -> None:
         """A part does not wait for company once few are ahead of it."""

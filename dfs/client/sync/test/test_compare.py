@@ -5,9 +5,12 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.sync.compare import Change, Entry, TreeComparison
+from dfs.client.many_files.walk import Skipped
+from dfs.client.sync.compare import Entry, Swap, TreeComparison
 from dfs.client.sync.exclude import Excludes
 from dfs.client.sync.last_run import Seen
+
+KINDS = {Skipped: "fail", Swap: "swap"}
 
 
 class CaseTests(SynchronousTestCase):
@@ -24,7 +27,7 @@ class CaseTests(SynchronousTestCase):
         async def collect():
             sides = partial(level, source, str), partial(level, target, fold)
             steps = TreeComparison(*sides, True, True, False, Excludes([]), is_one_name=is_one_name).changes()
-            return [(each.action if isinstance(each, Change) else "fail", each.path) async for each in steps]
+            return [(KINDS.get(type(each)) or each.action, each.path) async for each in steps]
 
         return self.successResultOf(Deferred.fromCoroutine(collect()))
 
@@ -34,6 +37,16 @@ class CaseTests(SynchronousTestCase):
         found = self.changes(source, target, str.lower)
         self.assertEqual(found, [("same", "A"), ("copy", "B"), ("same", "Dir/x"), ("delete", "Dir/y")])
         self.assertEqual(self.changes({"A": 1}, {"a": 1}, str), [("copy", "A"), ("delete", "a")])
+
+    def test_deep_name(self):
+        """The deepest name is copied, deleted or replaced like any other."""
+        deep = "d/" * 2000 + "file"
+        folders = ["d/" * depth for depth in range(1, 2001)]
+        found = self.changes({"a": 1, deep: 1, "z": 1}, {}, str)
+        self.assertEqual(found[-2:], [("copy", deep), ("copy", "z")])
+        found = self.changes({}, {deep: 1}, str)
+        self.assertEqual(found, [("delete", path) for path in (deep, *reversed(folders))])
+        self.assertEqual(self.changes({"d": 1}, {deep: 1}, str), [("swap", "d")])
 
     def test_both_cases(self):
         """A file that would overwrite one of another case is reported."""

@@ -3,22 +3,80 @@
 import errno
 from functools import partial
 
+from twisted.internet.defer import CancelledError, Deferred
+
 from dfs.cli.errors import CommandFailed
 from dfs.client.backup import calls
 from dfs.client.backup.disk import names
+from dfs.client.backup.disk.service import RESERVE, NoRoom, open_directory
+from dfs.client.backup.disk.store import Store
 from dfs.client.backup.mirrors import Target
 from dfs.client.backup.options import Setup
+from dfs.client.backup.test import test_rounds
 from dfs.client.backup.test.test_removable import DAY, RUN, UsbCase
 from dfs.client.errors import BadRequest, Unavailable
 from dfs.disk.errors import ReadOnly
 from dfs.disk.file_systems import Mount
 from dfs.runtime.errors import OtherUsersFolder
+from dfs.runtime.options import SHARED
+from dfs.runtime.settings import resolve
 
 
 class ServiceCase(UsbCase):
     def setUp(self):
         super().setUp()
         self.patch(calls, "Setup", partial(Setup, drives=self.socket))
+
+
+class CommitTests(ServiceCase):
+    """Sixty small files wait to be copied."""
+
+    def setUp(self):
+        super().setUp()
+        self.round()
+        self.paths = [f"many/{number}" for number in range(60)]
+        self.put(*self.paths, content=bytes(10_000))
+        self.batches = []
+        commit = Store._commit
+        self.patch(Store, "_commit", lambda store, changes: (self.note(changes), commit(store, changes)))
+
+    def note(self, changes):
+        if count := sum(each.directory.path == "/many" for each in changes):
+            self.batches.append(count)
+
+    def test_shared(self):
+        """All copies share one commit, and so do the deletes."""
+        self.round()
+        self.delete(*self.paths[:40])
+        self.round()
+        self.assertEqual(self.batches, [60, 40])
+
+    def test_parallel(self):
+        """A number of files in flight that the owner has set is obeyed."""
+        self.patch(test_rounds, "SETTINGS", resolve(SHARED, {}, {"DFS_PARALLEL": "20"}, "", ""))
+        self.round()
+        self.assertEqual(max(self.batches), 20)
+
+    def test_cancelled(self):
+        """A change whose writer gives up is committed before the next call, and so cannot surprise a later round."""
+
+        async def keys_after_delete():
+            opening = open_directory(self.host.runtime, self.socket, "/mnt/usb/backup", True, None, self.fail, True)
+            async with opening as service:
+                writing = Deferred.fromCoroutine(service.write({}, partial(service.client.delete_object, Key="gone")))
+                writing.cancel()
+                self.failureResultOf(writing, CancelledError)
+                return {each["Key"] for each in (await service.call("list_objects_v2"))["Contents"]}
+
+        self.assertEqual(self.do(keys_after_delete()) & {"kept", "gone"}, {"kept"})
+
+    def test_full(self):
+        """A disk that becomes full keeps the files that have fitted."""
+        self.disk.fill(RESERVE + 100_000)
+        self.refusal(NoRoom, f"{RUN} --once")
+        copied = [path for path in self.paths if self.disk.exists(f"/mnt/usb/backup/{path}")]
+        self.assertIn(len(copied), range(8, 30))
+        self.assertFalse([each for each in self.disk.list_folder("/mnt/usb/backup/many") if names.INCOMING in each])
 
 
 class PastTests(ServiceCase):

@@ -8,8 +8,9 @@ from pathlib import Path
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
+from zope.interface import implementer
 
-from dfs.client.backup.disk import index, names, tree
+from dfs.client.backup.disk import index, names, store, tree
 from dfs.client.backup.disk.drives import Held, RealDrives, is_unmounted
 from dfs.client.backup.disk.operations import Operations, Session
 from dfs.client.backup.disk.store import Store
@@ -18,6 +19,7 @@ from dfs.client.backup.disk.volume import Mark, holding, read_mark
 from dfs.client.errors import ChunkUnreadable, FileNotFound
 from dfs.client.sync.bucket import md5_of
 from dfs.disk.errors import DiskFull
+from dfs.disk.interfaces import ISharedSync
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 from dfs.test.marks import slow
 
@@ -148,11 +150,11 @@ class HoldTests(SynchronousTestCase):
         path = Path(self.mktemp()).absolute()
         path.mkdir()
         with holding(RealDrives(), str(path)) as held:
-            store = Store(held, lambda: 1e9, writes=True)
+            opened = Store(held, lambda: 1e9, writes=True)
             detached = path.rename(path.with_name("detached"))
             path.mkdir()
-            store.put("a/b", b"1", "", {}, 0)
-            store.commit(store.batch)
+            opened.put("a/b", b"1", "", {}, 0)
+            opened.commit(opened.batch)
         self.assertEqual((list(path.iterdir()), (detached / "a/b").read_bytes()), ([], b"1"))
 
 
@@ -184,6 +186,52 @@ class SpellingTests(StoreCase):
         self.assertEqual(self.history("Köln/Grüße"), [b"3"])
         on_disk = {name.decode() for name in os.listdir(bytes(self.top) + b"/K\xf6ln")}
         self.assertEqual(on_disk, {names.INDEX, "Grüße", "€", "GrÃ¼ÃŸe", "Ã¶"})
+
+
+@implementer(ISharedSync)
+class SharingDisk(SimulatedDisk):
+    """Syncs many files or folders at once, as ext4 does.  ``shared`` counts those calls."""
+
+    shared = 0
+
+    def sync_together(self, files):
+        self.shared += 1
+        for file in files:
+            file.sync()
+        return True
+
+    def sync_folders_together(self, paths):
+        self.shared += 1
+        for path in paths:
+            self.sync_folder(path)
+        return True
+
+
+class BatchTests(StoreCase):
+    def setUp(self):
+        super().setUp()
+        self.disk = SharingDisk(now=lambda: self.now)
+        self.disk.make_folders("/usb")
+        self.open()
+
+    def test_shared_syncs(self):
+        """Each step of a commit takes one sync, however many directories it has, and all is durable."""
+        for content, steps in (b"old", 4), (b"new", 5):
+            self.disk.shared = 0
+            changes = {f"{number % 10}/{number}": content for number in range(30)}
+            self.change(changes)
+            self.assertEqual(self.disk.shared, steps)
+            self.disk.crash(Random(1))
+            self.open(writes=False)
+            self.assertEqual((self.on_disk(), self.files()), (changes, changes))
+            self.open()
+
+    def test_bound(self):
+        """A full batch is committed, so that the open files stay few."""
+        self.patch(store, "MAX_BATCH", 4)
+        for number in range(10):
+            self.store.put(str(number), b"x", "", {}, 0)
+        self.assertEqual((len(self.store.batch.changes), len(self.keys())), (2, 8))
 
 
 class PullTests(StoreCase):
@@ -280,7 +328,7 @@ class PullTests(StoreCase):
         request = {"Key": "long"}
 
         def prepare():
-            request.update(self.s3.create_multipart_upload(Headers={RECORD: b"".join(parts).hex()}))
+            request.update(self.s3.create_multipart_upload(Key="long", Headers={RECORD: b"".join(parts).hex()}))
 
         def send():
             for number in range(len(self.s3.list_parts(**request)["Parts"]), len(parts)):
@@ -335,6 +383,21 @@ class CacheTests(StoreCase):
         read = self.store.tree._read
         self.patch(self.store.tree, "_read", lambda path: paths.append(path) or read(path))
         return paths
+
+    def test_many_subfolders(self):
+        """A listing reads each directory once, and does not search the cache for each.  The cache stays bounded."""
+        self.change({f"uploads/{number}/file": b"1" for number in range(120)})
+        paths = self.reads()
+        self.patch(tree, "MAX_DIRECTORIES", 40)
+        trim = self.store.tree.trim
+        trims = []
+        self.patch(self.store.tree, "trim", lambda path="": trims.append(path) or trim(path))
+        page = self.s3.list_objects_v2(MaxKeys=50)
+        while page["IsTruncated"]:
+            page = self.s3.list_objects_v2(MaxKeys=50, ContinuationToken=page["NextContinuationToken"])
+        self.assertEqual((len(paths), paths.count("/uploads")), (122, 1))
+        self.assertLessEqual(len(trims), 31)
+        self.assertLessEqual(len(self.store.tree._known), 44)
 
     def test_large_folder(self):
         """Many small directories do not push a large one out of memory."""
