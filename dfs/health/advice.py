@@ -120,6 +120,12 @@ CURES = {
         "Otherwise raise DFS_GATEWAY_MEMORY in its environment, and restart it. "
         "This problem is shown for a minute after the last long wait.",
     ),
+    ProblemKind.CERTIFICATE: Advice(
+        "Correct or renew that file on the gateway's machine, and let the user who runs dfs read it. "
+        "The gateway then uses it within seconds.",
+        "Until then it shows its former certificate, which clients refuse once it has expired. "
+        "Do not restart dfs before that: the gateway may not start.",
+    ),
     ProblemKind.NOT_STORED: Advice(
         "On that machine, compare each file in that folder with the one in the cluster. "
         "Copy what you need to the mount, then remove the file from that folder.",
@@ -509,6 +515,12 @@ def regain_majority(layout: Layout) -> list[Advice]:
     return [bring_back(places), later]
 
 
+def regain_address(machine: str, address: str) -> Advice:
+    """Advise to give a machine the address back at which the others reach it."""
+    reason = "dfs then goes on by itself. If the address has changed for good, start `dfs serve` with the new one."
+    return Advice(f"Start the VPN or the network that gives {machine} the address {address}.", reason)
+
+
 def bring_back(places: Sequence[str], reason: str = "") -> Advice:
     """Advise to bring back missing disks and machines.
 
@@ -699,7 +711,8 @@ def _check_network(kind: ProblemKind, subject: str, layout: Layout) -> list[Advi
         text = f"Check the network link of {source}: its cable, and the speed that `ethtool` shows."
         return [Advice(text, "dfs makes the copies that an upload has left out afterwards.")]
     if kind is ProblemKind.MTU:
-        text = f"On {source}, run `ping -M do -s 1472 {target.host.strip('[]')}`, and lower the size until it answers."
+        word = shlex.quote(target.host.strip("[]"))
+        text = f"On {source}, run `ping -M do -s 1472 {word}`, and lower the size until it answers."
         return [Advice(text, "That size plus 28 (48 with IPv6) is the MTU to set on both machines.")]
     return [Advice(f"Check that the network and the firewall let {source} connect to {target.address}.")]
 
@@ -737,7 +750,8 @@ def _end_split_brain(subject: str, layout: Layout, leader: str | None) -> list[A
     address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
     separate = layout.machine_name(subject)
     own = layout.machine_name(host_of(address))
-    text = f"If {separate} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
+    word = shlex.quote(address)
+    text = f"If {separate} was restored from an old snapshot, restart `dfs serve` there with `--meta {word}` added."
     reason = "The files that were stored there are kept, and `dfs status` then says how to add them."
     stop = Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")
     compare = f"To tell which is old, run `dfs ls -r` on {separate} and on {own}, and look for your latest files."

@@ -12,7 +12,16 @@ import shlex
 from collections.abc import Callable, Iterable, Sequence
 
 from dfs.health import commands
-from dfs.health.advice import HANDS_OFF, MOUNT_WRITABLE, RESTORED_THERE, bring_back, mend_start, upgrade, wait
+from dfs.health.advice import (
+    HANDS_OFF,
+    MOUNT_WRITABLE,
+    RESTORED_THERE,
+    bring_back,
+    mend_start,
+    regain_address,
+    upgrade,
+    wait,
+)
 from dfs.health.answer import Advice, Problem, Tone
 from dfs.health.words import joined, listed, sentence_of, too_few_answer
 from dfs.protocol.messages import OutageCause as Cause
@@ -165,6 +174,14 @@ def _failover(outage: ServeOutage) -> Description:
     return summary, [wait("dfs will soon go on with the other metadata server", _notes(outage))]
 
 
+def _no_address(outage: ServeOutage) -> Description:
+    here = outage.line.machine
+    address = listed(outage.places)
+    summary = f"{here} does not have its address {address} now, and reaches too few metadata servers."
+    steps = _last_resort(outage, "") if outage.missing else []  # a router or a container's host may hold the address
+    return summary, [regain_address(here, address), *steps]
+
+
 def _opening(outage: ServeOutage) -> Description:
     summary = f"The metadata on {listed(outage.places)} is still being opened."
     hangs = "If the disk is idle meanwhile, it may hang: look at `dmesg`, and check its cable."
@@ -230,6 +247,7 @@ DESCRIBERS: dict[str, Callable[[ServeOutage], Description]] = {
     Cause.DAMAGED_TABLES: _damaged_tables,
     Cause.METADATA_LEFT_OUT: _metadata_left_out,
     Cause.FAILOVER: _failover,
+    Cause.NO_ADDRESS: _no_address,
     Cause.OPENING: _opening,
     Cause.REPLACING_TABLES: _replacing_tables,
     Cause.READ_ONLY_MOUNTS: _read_only_mounts,

@@ -93,6 +93,7 @@ class _Finder:
             return [Problem(Kind.READ_ONLY, "", Tone.DOUBT, state, effect, (advice.END_READ_ONLY,)), *lacking]
 
         hardware = [*too_old, *self._machines_and_disks(), *self._members(), *self._gateways()]
+        hardware = [*self._lost_addresses(is_felt=bool(hardware)), *hardware]
         space = [*self._too_few_disks(), *self._full()]
         full_machine = [] if space else [*self._full_machine()]
         is_explained = bool(space or full_machine) or any(problem.disks for problem in hardware)
@@ -240,6 +241,20 @@ class _Finder:
         return f"{member.host}:{member.path}" in map(dirname, evidence)
 
     # ---- disks and machines
+
+    def _lost_addresses(self, is_felt: bool) -> Iterator[Problem]:
+        """The problem of a machine that has lost its advertised address, which explains why the others are silent.
+
+        :param is_felt: their silence is a problem, and not a planned stop.
+        """
+        for host in [subject for kind, subject in self._alarms if kind is Kind.LOST_ADDRESS]:
+            self._take(host, Kind.LOST_ADDRESS)
+            name = self._layout.machine_name(host)
+            summary = f"{name} does not have its address {host} now, and reaches no other machine."
+            if is_felt:
+                effect = joined("The other machines and their disks may be well.", self._loss)
+                todo = (advice.regain_address(name, host),)
+                yield Problem(Kind.LOST_ADDRESS, host, Tone.MISSING, summary, effect, todo)
 
     def _machines_and_disks(self) -> Iterator[Problem]:
         layout = self._layout

@@ -84,6 +84,11 @@ def of_scheme(scheme: Scheme, layout: Layout) -> Losses:
     return Losses(drives_survived(scheme, machines, drives), machines_survived(scheme, machines))
 
 
+def of_chunk(scheme: Scheme, holders: Collection[Disk]) -> Losses:
+    """The losses that one chunk survives, if each of these disks has another of its pieces."""
+    return _leaving(holders, scheme.data)
+
+
 def of_names(layout: Layout) -> Losses:
     return _leaving(_voters(layout), 1)
 

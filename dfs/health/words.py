@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from dfs.protocol.messages.nodes import RepairObstacle
 from dfs.protocol.messages.space import TrashCause, TrashState
@@ -59,12 +59,6 @@ def listed(names: Sequence[str]) -> str:
 def in_order(name: str) -> list[tuple[int, str]]:
     """A key for natural sorting, by which chunk-2 comes before chunk-10."""
     return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split(r"(\d+)", name)]
-
-
-def servers_listed(names: Iterable[str]) -> str:
-    """List servers by name for a message, or give their number if there are more than three."""
-    known = sorted(set(names), key=in_order)
-    return listed(known) if len(known) <= 3 else f"{len(known)} servers"
 
 
 def rounded(seconds: float) -> str:

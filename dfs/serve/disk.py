@@ -388,6 +388,7 @@ class Disk:
             folder.close()
             raise
         self._inode = folder.inode
+        self.failure = ""  # a refused lock is over, even if the write that follows hangs
         return folder
 
     def _close(self) -> None:

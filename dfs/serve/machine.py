@@ -29,6 +29,7 @@ from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
+from dfs.runtime import own_hosts
 from dfs.runtime.address import NO_PORT, Address, parse_address
 from dfs.runtime.concurrency import pause
 from dfs.runtime.disk_names import disk_of, is_metadata_disk, is_witness, machine_of, metadata_disk_name
@@ -141,6 +142,7 @@ class Machine:
 
     :ivar key: the newest cluster key of any disk.
     :ivar host: the address or name under which others reach this machine.
+    :ivar lost_address: the host of --address or --advertise that this machine lacked at the last check, or "".
     :ivar branch_changes: counts how often its servers have had to forget the members that they knew.
     :ivar followed: the branch in the config as its leader reported it, if this process has gone over to that leader.
     :ivar avoided: the addresses at which members of a foreign branch answer.  Its servers are not given them.
@@ -166,6 +168,8 @@ class Machine:
         self.key = b""
         self.name = options.name or host_name()
         self.host = options.advertise or options.address or network.LOOPBACK
+        runtime.own_hosts.update(own_hosts.of_flags(options.advertise, options.address))
+        self.lost_address = ""
         self._looked_up: list[str] = []
         self.config = MachineConfig()
         self.last_served = LastServed(self._system, runtime)
@@ -384,20 +388,21 @@ class Machine:
     async def saved(self) -> None:
         """Wait a little until the records are on the disks. Raises CommandFailed if no disk can be used."""
         begun = self._runtime.reactor.seconds()
-        while waiting := [disk for disk, record in self.in_use() if disk.saved != record and not disk.problem]:
-            if self._runtime.reactor.seconds() - begun > SLOW_DISK_TIMEOUT and len(waiting) < len(self.in_use()):
-                break
-            await self.poll_once()
-        while (
-            any(disk.failure == IN_USE for disk in self.disks)
-            and self._runtime.reactor.seconds() - begun < LOCK_TIMEOUT
-        ):
+        while self._must_wait_for_records(self._runtime.reactor.seconds() - begun):
             await self.poll_once()
         for disk in self.disks:
             if disk.failure == IN_USE:
                 raise CommandFailed(f"{disk.path} {IN_USE}", "stop that one first", 4)
         if not any(disk.saved for disk in self.disks):
             raise CommandFailed("; ".join(f"{disk.path} {disk.problem}" for disk in self.disks if disk.problem))
+
+    def _must_wait_for_records(self, waited: float) -> bool:
+        """Whether a lock or a write is still worth waiting for, after so many seconds."""
+        if waited < LOCK_TIMEOUT and any(disk.failure == IN_USE for disk in self.disks):
+            return True
+        waiting = [disk for disk, record in self.in_use() if disk.saved != record and not disk.problem]
+        has_other_disk = len(waiting) < len(self.in_use()) and any(disk.saved for disk in self.disks)
+        return bool(waiting) and not (has_other_disk and waited > SLOW_DISK_TIMEOUT)
 
     async def release(self) -> None:
         """Unlock the disks that answer. A thread that hangs on one disk would keep all locks beyond the exit."""
@@ -448,6 +453,16 @@ class Machine:
         """Set :attr:`host` to what the owner has named, or else to the address from which the members are reached."""
         named = self.options.advertise or self.options.address
         self.host = named or self._system.own_address([*peers, *self._remote_addresses(), *self._looked_up])
+
+    async def check_address(self, has_others: bool) -> None:
+        """Set :attr:`lost_address`.  The advertised host counts only if the cluster has other machines."""
+        options = self.options
+        is_needed = has_others and not network.is_public(options.advertise)
+        for host in (options.address, options.advertise if is_needed else ""):
+            if host and await network.lacks(host, self._runtime, self._system.why_not_free):
+                self.lost_address = host
+                return
+        self.lost_address = ""
 
     def _remote_addresses(self) -> list[str]:
         others = [address for name, address in self.config.members.items() if not self.is_local(name)]

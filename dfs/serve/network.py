@@ -5,12 +5,13 @@ from __future__ import annotations
 import fcntl
 import os
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.errors import NameNotFound
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.ip import parse_ip
 from dfs.runtime.listening import has_dual_stack
 from dfs.runtime.timeout import result_within
 
@@ -71,6 +72,18 @@ async def look_up(peers: Iterable[str], runtime: Runtime) -> list[str]:
             if hosts := await result_within(runtime.reactor, LOOKUP_TIMEOUT, runtime.names.addresses(address.host)):
                 return [str(Address(host, address.port)) for host in hosts]
     return []
+
+
+async def lacks(host: str, runtime: Runtime, why_not_free: Callable[[Address], str]) -> bool:
+    """Whether this machine does not have an address now, or a name does not lead to one of its addresses."""
+    given = Address(host, PEER_PORT)
+    found = [given] if given.is_ip else map(parse_address, await look_up([str(given)], runtime))
+    return all(why_not_free(Address(each.host, 0)) for each in found)
+
+
+def is_public(host: str) -> bool:
+    """Whether a host is an address of the internet.  A machine behind a router never has that itself."""
+    return Address(host, 0).is_ip and parse_ip(host).is_global
 
 
 def interface_for(host: str) -> str:

@@ -53,6 +53,7 @@ class Diagnosis:
             self._irreplaceable_tables,
             self._metadata_left_out,
             self._half_of_a_pair,
+            self._no_address,
             self._still_opening,
             self._tables_being_replaced,
             self._no_tables,
@@ -193,6 +194,21 @@ class Diagnosis:
             if record.member in self._answering and disk.problem and disk.contents and disk.contents.is_full:
                 return self._outage(Cause.FULL_DISKS, [self._here(disk.path)])  # a failover must be saved there
         return self._outage(Cause.FAILOVER)
+
+    def _no_address(self) -> ServeOutage | None:
+        """Find that a lost address keeps this machine from a majority.  Without that of --address no server is reached.
+        Without the advertised one, only those of other machines are not.
+        """
+        machine = self._machine
+        elsewhere = {name for name in machine.config.members if not machine.is_local(name)}
+        is_cut_off = elsewhere.isdisjoint(self._answering) and self._still_opening() is None
+        would_serve = 2 * (len(self._answering) + len(elsewhere)) > len(machine.config.members)
+
+        if not machine.lost_address:
+            return None
+        if machine.lost_address == machine.options.address:  # the disks are not missing, and a recovery cannot help
+            return evolve(self._outage(Cause.NO_ADDRESS, [machine.lost_address]), missing=())
+        return self._outage(Cause.NO_ADDRESS, [machine.lost_address]) if is_cut_off and would_serve else None
 
     def _still_opening(self) -> ServeOutage | None:
         opening = [

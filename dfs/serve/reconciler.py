@@ -304,7 +304,18 @@ class Reconciler:
         report = labels.report(self._machine, self._metadata.unfit, kept, shortage)
         report = evolve(report, superseded=labels.superseded(self._machine, kept), unsafe=labels.unsafe(self._machine))
         report = evolve(report, failed=labels.failed_starts(self._machine, self._servers))
+        report = evolve(report, lacks_address=await self._is_cut_off_by_lost_address(seen))
         await client.monitor.report_disks(evolve(report, stray=await self._split_brain.find(seen.nodes)))
+
+    async def _is_cut_off_by_lost_address(self, seen: Observation) -> bool:
+        """Whether no server of another machine answers, and this machine does not have its address."""
+        machine = self._machine
+        answers = [node.state not in SILENT_STATES for node in seen.listed if host_of(node.address) != machine.host]
+        answers += [member.alive for member in seen.members.members if not machine.is_local(member.name)]
+        if not answers or any(answers):
+            return False
+        await machine.check_address(has_others=True)
+        return bool(machine.lost_address)
 
     # ---- where the members are
 

@@ -485,9 +485,17 @@ class ProblemTests(SynchronousTestCase):
         found_by_clients = ("no-leader", "machine", "disk", "member", "unreadable", "healing", "conversion", "full")
         found_by_clients += ("too-few-disks", "trash", "metadata-backup", "too-old", "read-only")
         of_other_releases = ("metadata-outdated", "outdated-folder", "other")
-        for kind in set(ProblemKind) - {*found_by_clients, *of_other_releases}:
+        for kind in set(ProblemKind) - {*found_by_clients, *of_other_releases, ProblemKind.LOST_ADDRESS}:
             (problem,) = assess(served(alarms=alarms((kind, subjects.get(kind, "nasa-1"))))).problems
             self.assertTrue(problem.advice, kind)
+
+    def test_lost_address(self):
+        """It comes first, with a step, as the cause of another machine's silence.  Alone it is no problem."""
+        lost = alarms((ProblemKind.LOST_ADDRESS, "b"))
+        cause, silence = assess(served("dead", "dead", hosts="aabb", seats=(2, 3), alarms=lost)).problems
+        self.assertEqual((cause.kind, cause.subject, silence.subject), (ProblemKind.LOST_ADDRESS, "b", "a"))
+        self.assertIn("nasb", cause.advice[0].text)
+        self.assertEqual(identities(served(hosts="aabb", alarms=lost)), [])
 
     def test_network_advice(self):
         """It names the machines and the address, which the alarm's subject does not."""

@@ -2,6 +2,7 @@
 
 import builtins
 import errno
+import fcntl
 import io
 import json
 import os
@@ -37,7 +38,7 @@ from dfs.serve.contents import RECOVER_FILE, SET_ASIDE, read_folder
 from dfs.serve.disk import Disk
 from dfs.serve.folder_trouble import Cause
 from dfs.serve.forks import set_aside
-from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
+from dfs.serve.machine import LOCK_TIMEOUT, RELEASE_AFTER, Machine, ServeOptions
 from dfs.serve.outage_report import wait_for_disks
 from dfs.serve.system import RealSystem
 
@@ -545,6 +546,40 @@ class MachineTests(MachineCase):
         self.run_for(12)
         self.assertEqual(self.names(), {self.b: "nas-2", self.c: "nas-3"})
         self.assertIn(f"{self.a} does not answer", self.told[-1])
+
+    def start_while_locked(self, *paths):
+        """Start while another process has the first disk.  It lets go, and the write that follows does not answer.
+        Returns the start, and the answer to that write."""
+        self.start(*paths)
+        self.stop()
+        lock = os.open(paths[0], os.O_RDONLY)
+        self.addCleanup(os.close, lock)
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        self.machine = Machine(ServeOptions(paths, "127.0.0.1", "nas", True), self.runtime, self.told.append)
+        self.wait(self.machine.find_disks())
+        starting = Deferred.fromCoroutine(self.machine.saved())
+        disk = self.machine.disks[0]
+        self.assertEqual(disk.failure, disk_module.IN_USE)
+
+        fcntl.flock(lock, fcntl.LOCK_UN)
+        answer = Deferred()
+        hang = self.patch(disk.executor, "run", lambda *call: maybeDeferred(*call).addCallback(lambda _: answer))
+        self.clock.pump([0.5] * int(2 * LOCK_TIMEOUT + 2))
+        hang.restore()
+        return starting, answer
+
+    def test_hanging_disk_of_a_killed_server(self):
+        """A disk that hangs after its lock was won is not blamed on another `dfs serve`, and the start goes on."""
+        starting, _ = self.start_while_locked(self.a, self.b)
+        self.successResultOf(starting)
+
+    def test_only_disk_of_a_killed_server(self):
+        """The start waits for the first write, also after it has waited for the lock."""
+        starting, answer = self.start_while_locked(self.a)
+        self.assertNoResult(starting)
+        answer.callback(None)
+        self.clock.advance(0.5)
+        self.successResultOf(starting)
 
     def test_cut_short(self):
         """A first start that ended before disk.json had its name is begun again; a damaged one is not overwritten."""
