@@ -2,7 +2,9 @@
 
 routes     the handler of each address; errors become messages
 cluster/   the pages about the cluster: Safety, Disks, Growth, Backup and Notifications
-files      folders, uploads, downloads, shared links
+files      folders, uploads, downloads; rename, move and delete
+home       the folder where a user lands, and what the user may do in a folder
+sharing    shared links
 search     finds files and folders by a part of their name
 details    one file: metadata, copies or shards, lock, versions
 archive    folders and selections as a streamed ZIP
@@ -13,6 +15,7 @@ access     users, keys, quotas
 manual     the manual as web pages, without a login
 metrics    counts the gateway's requests and reports them to the leader
 call       one request of a user, as a handler sees it
+hints      pure: rewords the hints of errors for forms
 https      pure: where the sign-in page sends a browser that came by plain HTTP
 sign_on    single sign-on, and temporary keys
 sessions   who is signed in

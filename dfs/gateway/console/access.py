@@ -12,12 +12,12 @@ from dfs.client.admin.users import Users, parse_policy, show_permits
 from dfs.client.iam.policies import policy_text
 from dfs.client.names import is_bucket_name
 from dfs.gateway.console.call import Call, Document, argument
+from dfs.gateway.console.settings import size_in, usage_document
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Account, KeySettings, KeyTerms, NamedPolicy, Right, Rule
 from dfs.protocol.messages.permits import BUILT_IN
 from dfs.protocol.rights.rules import is_folder
 from dfs.protocol.security.logins import Login, access_key_id, key_number
-from dfs.runtime.units import parse_size
 
 MAX_BUCKETS = 1000
 
@@ -48,10 +48,19 @@ def _rule(call: Call) -> Rule:
     return Rule(prefix, argument(call.arguments, "rights", int) & (Right.ALL | Right.MANAGE).value)
 
 
-def _new_rule(call: Call) -> Rule:
-    """The form asks for a folder, so a new rule never covers that folder's neighbours."""
+async def _new_rule(call: Call) -> Rule:
+    """The form asks for a folder, so a new rule never covers that folder's neighbours.  Its bucket must exist, or have
+    a name that a new one could get.
+    """
     rule = _rule(call)
-    return rule if is_folder(rule.prefix) else evolve(rule, prefix=f"{rule.prefix}/")
+    if not is_folder(rule.prefix):
+        rule = evolve(rule, prefix=f"{rule.prefix}/")
+    bucket = rule.prefix.partition("/")[0]
+    if bucket and not is_bucket_name(bucket) and not await call.fs.folders.exists(bucket):
+        is_miswritten = await call.fs.folders.exists(bucket.lower())
+        hint = f"Did you mean {bucket.lower()}?" if is_miswritten else "Choose one of the list, or make it first."
+        raise HttpError(400, f"There is no bucket {bucket}. {hint}")
+    return rule
 
 
 async def overview(call: Call) -> Document:
@@ -59,7 +68,9 @@ async def overview(call: Call) -> Document:
     buckets = []
     async for usage in call.fs.folders.usage():
         if usage.folder:
-            buckets.append(asdict(usage) | {"in_s3": is_bucket_name(usage.folder[:-1])})
+            exists = usage.files > 0 or (await call.fs.folders.info(usage.folder)).exists  # a quota outlasts it
+            in_s3 = is_bucket_name(usage.folder[:-1])
+            buckets.append(usage_document(usage) | {"folder": usage.folder, "in_s3": in_s3, "exists": exists})
         if len(buckets) > MAX_BUCKETS:
             break
     policies = [_policy(each) for each in await call.fs.users.policies()]
@@ -90,7 +101,7 @@ def _allow(text: str) -> bytes | list[str]:
 
 
 async def add_user(call: Call) -> Document:
-    return _secrets(await call.fs.users.add(call.text("name"), [_new_rule(call)]))
+    return _secrets(await call.fs.users.add(call.text("name"), [await _new_rule(call)]))
 
 
 async def remove_user(call: Call) -> None:
@@ -123,7 +134,7 @@ async def change_rights(call: Call) -> None:
     rules = [rule for each in await call.fs.users.list() if each.user.name == name for rule in each.user.rules]
     starred = {rule.prefix for rule in rules if rule.has_star}
     if all(rule.prefix != change.prefix for rule in rules):
-        change = _new_rule(call)
+        change = await _new_rule(call)
     rights: dict[str, int] = {}
     for rule in (*rules, change):
         rights[rule.prefix] = rights.get(rule.prefix, 0) | rule.rights
@@ -172,5 +183,4 @@ async def remove_policy(call: Call) -> None:
 
 
 async def set_quota(call: Call) -> None:
-    text = " ".join(call.text("quota").split())
-    await call.fs.folders.set_quota(call.text("folder"), parse_size(text) if text else None)
+    await call.fs.folders.set_quota(call.text("folder"), size_in(call, "quota") if call.text("quota") else None)

@@ -3,6 +3,9 @@
 The files are those of one moment.  They are not compressed, and are read only as fast as the browser takes them.  What
 stays in memory is the ZIP's index; it is counted against the gateway's memory before the first byte is sent.
 
+Links, special files and what the user may not read are left out, and a name that is unsafe to unpack is changed.  A
+text file in the ZIP names each of them.
+
 If a file cannot be read, the connection is cut before the index is written.  The browser then reports a failed
 download, and unzip refuses what has arrived.
 """
@@ -12,6 +15,7 @@ from __future__ import annotations
 import re
 import struct
 import time
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Iterable
 from functools import partial
 from posixpath import splitext
@@ -33,6 +37,8 @@ from dfs.gateway.console.files import attachment
 from dfs.gateway.http import HttpError, Response, Write
 from dfs.gateway.memory import Share, busy, stream
 from dfs.protocol.messages import FileInfo, Right
+from dfs.protocol.rights.evaluation import Principal
+from dfs.protocol.values import LINK, SPECIAL
 from dfs.runtime.concurrency import gather, pause
 
 MAX_INDEX = 48 << 20  # bytes of memory for one archive: about 50,000 files
@@ -42,18 +48,24 @@ MAX_READ_AHEAD_FILE = 64 << 10  # bytes up to which a file is also read then
 IN_THREAD = 256 << 10  # bytes from which a checksum is computed outside the reactor
 EARLIEST = 315_619_200  # the first and the last time that a ZIP can hold
 LATEST = (1 << 31) - 1
+NOTES = "left out or renamed.txt"
 
 
 @record
 class Contents:
-    """The files of an archive: their names, the client that reads them, their total size, and the memory that their
-    index takes.
+    """The files of an archive: the client that reads them, their names and their paths in the archive, their total
+    size, and the memory that their index takes.
+
+    :ivar notes: a line for each entry that is left out or renamed.  They are stored under ``notes_path``.
     """
 
     fs: Client
     names: list[str]
+    paths: list[str]
     size: int
     memory: int
+    notes: list[str]
+    notes_path: str
 
 
 def safe_path(name: str) -> str:
@@ -65,11 +77,18 @@ def safe_path(name: str) -> str:
 def unique_paths(names: Iterable[str]) -> list[str]:
     """The safe path of each name.  A file gets a number if its path is that of a folder or of another file."""
     paths = [safe_path(name) for name in names]
-    taken = {path[: slash.start()] for path in paths for slash in re.finditer("/", path)}
+    in_order = sorted(paths)
+
+    def is_folder(path: str) -> bool:
+        """Search the paths.  A set of their folders would grow with the square of their depth."""
+        place = bisect_left(in_order, f"{path}/")
+        return place < len(in_order) and in_order[place].startswith(f"{path}/")
+
+    taken: set[str] = set()
     numbers: dict[str, int] = {}
     for index, path in enumerate(paths):
         stem, extension = splitext(path)
-        while paths[index] in taken and not path.endswith("/"):
+        while not path.endswith("/") and (paths[index] in taken or is_folder(paths[index])):
             numbers[path] = numbers.get(path, 1) + 1
             paths[index] = f"{stem} ({numbers[path]}){extension}"
         taken.add(paths[index])
@@ -133,6 +152,31 @@ async def _files(fs: Client, chosen: list[str]) -> AsyncIterator[FileInfo]:
                 yield info
 
 
+def _why_left_out(info: FileInfo, user: Principal) -> str:
+    """Why a file cannot be in the archive, or "".  A link could lead the next files out of the folder."""
+    properties = properties_of(info)
+    if not user.may(Right.READ, info.name):
+        return "you may not read it"
+    if target := properties.get(LINK):
+        return f"it is a link to {_quoted(target)}"
+    return "it is a pipe, a socket or a device" if properties.get(SPECIAL) else ""
+
+
+def _quoted(name: str) -> str:
+    """A name in quotes, on one line."""
+    return '"' + re.sub(r"[\x00-\x1f]", lambda found: repr(found[0])[1:-1], name) + '"'
+
+
+def _place(names: list[str], wanted: list[str]) -> tuple[list[str], list[str], str]:
+    """The paths of the files in the archive, a note on each that is not its name, and a free path for the notes.
+
+    :param wanted: the names, but with one more character where a name that ends in ``/`` is a file with bytes.
+    """
+    *paths, notes_path = unique_paths([*wanted, NOTES])
+    changed = ((name, path) for name, path in zip(names, paths, strict=True) if name != path)
+    return paths, [f"{_quoted(name)} is renamed to {_quoted(path)}." for name, path in changed], notes_path
+
+
 async def _contents(call: Call) -> Contents:
     """Collect the files for an archive.  Raises HttpError for whatever can be refused before the first byte."""
     chosen = selection(call)
@@ -140,21 +184,32 @@ async def _contents(call: Call) -> Contents:
     lister, reader = await _readers(call, folder)
     user = await principal_of(call.fs.users)
     names = []
+    wanted = []
+    notes = []
     size = 0
     memory = 0
     async for info in _files(lister, chosen):
-        if not user.may(Right.READ, info.name):
-            raise HttpError(403, f"You may not read {info.name}. Leave it out, or ask an admin for the right.")
-        if info.name != folder or info.size:
+        relative = info.name.removeprefix(folder)
+        if not relative and not info.size:
+            continue  # the marker of the folder itself
+        if reason := _why_left_out(info, user):
+            notes.append(f"{_quoted(relative or info.name)} is left out: {reason}.")
+            memory += 2 * len(notes[-1].encode())
+        else:
             names.append(info.name)
+            wanted.append(relative + "_" * (relative.endswith("/") and not is_marker(info)))
             size += info.size
-            memory += INDEX_ENTRY_BYTES + 4 * len(info.name.encode())
+        memory += INDEX_ENTRY_BYTES + 4 * len(info.name.encode())
         if memory > MAX_INDEX:
             hint = "Choose a smaller folder, or use the command dfs get -r."
-            raise HttpError(400, f"More than {len(names):,} files are too many for one ZIP. {hint}")
+            raise HttpError(400, f"More than {len(names) + len(notes):,} files are too many for one ZIP. {hint}")
     if not names:
-        raise HttpError(404, "There is nothing to download here.")
-    return Contents(reader, names, size, memory)
+        raise HttpError(403 if notes else 404, " ".join(["There is nothing to download here.", *notes[:1]]))
+
+    relatives = [name.removeprefix(folder) for name in names]
+    paths, renamed, notes_path = await call.services.runtime.threads.run(_place, relatives, wanted)
+    memory += 2 * sum(map(len, renamed))
+    return Contents(reader, names, paths, size, memory, notes + renamed, notes_path)
 
 
 async def measure(call: Call) -> Document:
@@ -162,7 +217,12 @@ async def measure(call: Call) -> Document:
     show why a download was refused.
     """
     contents = await _contents(call)
-    return {"files": sum(not name.endswith("/") for name in contents.names), "size": contents.size}
+    return {
+        "files": sum(not path.endswith("/") for path in contents.paths),
+        "size": contents.size,
+        "changed": len(contents.notes),
+        "notes": contents.notes_path if contents.notes else "",
+    }
 
 
 async def download(call: Call) -> Response:
@@ -186,21 +246,23 @@ async def _send(call: Call, contents: Contents, send: Write) -> None:
 
 async def _write_archive(call: Call, contents: Contents, outbox: Outbox) -> None:
     runtime = call.services.runtime
-    folder = call.text("folder")
-    paths = await runtime.threads.run(unique_paths, [name.removeprefix(folder) for name in contents.names])
+    paths = contents.paths
     archive = ZipFile(cast(IO[bytes], outbox), "w")
     try:
         for start in range(0, len(paths), READ_AHEAD_FILES):
             names = contents.names[start : start + READ_AHEAD_FILES]
             opened = await gather(runtime.reactor, (_open(contents.fs, name) for name in names))
             for path, (file, content) in zip(paths[start : start + READ_AHEAD_FILES], opened, strict=True):
-                path += "_" if path.endswith("/") and not is_marker(file.info) else ""  # it has bytes, so it is a file
                 with archive.open(header_of(path, file.info), "w") as entry:
                     if content is None:
                         await _stream_file(call, file, entry, outbox)
                     else:
                         entry.write(content)
             await outbox.send(runtime.reactor)
+        if contents.notes:
+            header = ZipInfo(contents.notes_path, time.localtime(runtime.wall_time())[:6])
+            header.external_attr = (S_IFREG | 0o644) << 16
+            await runtime.threads.run(archive.writestr, header, "".join(f"{note}\n" for note in contents.notes))
     finally:
         await runtime.threads.run(archive.close)  # writes the index, which is sent only if all went well
     await outbox.send(runtime.reactor)

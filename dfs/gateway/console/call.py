@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
@@ -23,9 +23,13 @@ from dfs.client.errors import (
 from dfs.client.folders import under
 from dfs.client.names import check_name
 from dfs.codec.record import record
+from dfs.gateway.console.hints import sentence
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services
+from dfs.health.layout import Layout
+from dfs.protocol.errors import Advice
 from dfs.runtime.address import is_http_url
+from dfs.runtime.concurrency import gather
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.timeout import deadline
 
@@ -33,7 +37,7 @@ T = TypeVar("T")
 Document = dict[str, Any]
 
 MAX_BODY = 1 << 20
-MAX_BATCH = 200  # files that one request deletes or restores
+MAX_BATCH = 200  # files that one request deletes, moves or restores
 MAX_SELECTION = 1000  # entries of a folder that one request names
 HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and flags
     PermissionDenied: "ask an admin for the right",
@@ -47,13 +51,17 @@ HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and
 
 @record
 class Call:
-    """A call of the console's API.  ``fs`` acts as the user; ``arguments`` are the query, or the JSON of a POST."""
+    """A call of the console's API.  ``fs`` acts as the user; ``arguments`` are the query, or the JSON of a POST.
+
+    :ivar layout: gives the cluster's disks and machines, as the Safety page has seen them lately.
+    """
 
     services: Services
     request: Request
     access_key: str
     fs: Client
     arguments: object
+    layout: Callable[[], Awaitable[Layout]]
 
     def text(self, key: str) -> str:
         return argument(self.arguments, key, str)
@@ -98,13 +106,31 @@ def versions_in(call: Call) -> list[tuple[str, int]]:
     return [(name, int(version)) for name, version in files]
 
 
+async def each_entry(call: Call, entries: list[tuple[str, T]], change: Callable[[str, T], Awaitable[None]]) -> Document:
+    """Change several entries at once.  One that is refused stops no other, and is among the answer's ``failures``.
+
+    The request itself fails if it has only one entry, or if the cluster is in trouble.
+    """
+    failures = []
+
+    async def attempt(name: str, detail: T) -> None:
+        try:
+            await change(name, detail)
+        except (DFSError, HttpError) as error:
+            is_refusal = isinstance(error, HttpError) or error.advice is Advice.FAIL
+            if len(entries) == 1 or not is_refusal:
+                raise
+            failures.append({"name": name, "reason": message_of(error)})
+
+    await gather(call.services.runtime.reactor, [attempt(*each) for each in entries])
+    return {"failures": failures}
+
+
 def message_of(error: Exception) -> str:
     """The message that the console shows for an error, with a hint that names no command line."""
-    text = str(error)
     if isinstance(error, DFSError):
-        hint = HINTS.get(type(error), error.hint)
-        text = f"{error.message}; {hint}" if hint else error.message
-    return f"{text[:1].upper()}{text[1:].removesuffix('.')}."
+        return sentence(error.message, HINTS.get(type(error), error.hint))
+    return sentence(str(error))
 
 
 async def read_json(request: Request) -> object:

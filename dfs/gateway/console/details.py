@@ -16,8 +16,9 @@ from dfs.gateway.console.call import Call, Document
 from dfs.gateway.console.files import media_type
 from dfs.gateway.facts import facts_of
 from dfs.gateway.s3.auth.actions import tagged
-from dfs.health.words import servers_listed
-from dfs.protocol.messages import Action, FileInfo, Layer
+from dfs.health.layout import Layout
+from dfs.health.survival import of_chunk
+from dfs.protocol.messages import Action, FileInfo, Layer, Right
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.rights.evaluation import Rules
@@ -31,24 +32,32 @@ MAX_VERSIONS = 50  # that are shown
 
 @define
 class Stored:
-    """The chunks of a file that have one scheme.  ``live`` counts the pieces of the chunk with the fewest."""
+    """The chunks of a file that have one scheme.
+
+    :ivar live: the pieces of the chunk that has the fewest.
+    :ivar survived: how many physical disks each chunk can lose.
+    """
 
     live: int
+    survived: int
     chunks: int = 0
     nodes: set[str] = Factory(set)
 
 
-async def _storage(fs: Client, info: FileInfo) -> dict[Scheme, Stored]:
+async def _storage(fs: Client, info: FileInfo, layout: Layout) -> dict[Scheme, Stored]:
     """Count a file's chunks and their live pieces, by scheme.  A file has several schemes while it is converted, or if
     its last chunk is too short for a code.
     """
+    disks = {disk.name: disk for disk in layout.disks}
     found: dict[Scheme, Stored] = {}
     async for chunk in fs.chunks(info):
         scheme = chunk.stripe.scheme if chunk.stripe else Scheme.copies(info.replication)
         pieces = [shard.replicas for shard in chunk.stripe.shards] if chunk.stripe else [(r,) for r in chunk.replicas]
         held = [[each.node for each in piece if each.state not in AWAY] for piece in pieces]
-        stored = found.setdefault(scheme, Stored(scheme.pieces))
+        stored = found.setdefault(scheme, Stored(scheme.pieces, scheme.parity))
         stored.live = min(stored.live, sum(map(bool, held)))
+        holders = [disks[nodes[0]] for nodes in held if nodes and nodes[0] in disks]
+        stored.survived = min(stored.survived, of_chunk(scheme, holders).disks)
         stored.chunks += 1
         stored.nodes.update(*held)
         if sum(each.chunks for each in found.values()) == MAX_CHUNKS:
@@ -56,15 +65,19 @@ async def _storage(fs: Client, info: FileInfo) -> dict[Scheme, Stored]:
     return found
 
 
-def _stored_document(scheme: Scheme, stored: Stored) -> Document:
+def _stored_document(scheme: Scheme, stored: Stored, layout: Layout, is_admin: bool) -> Document:
+    """``spare`` is the number of disks that may be lost.  It is negative if the file cannot be read."""
+    holders = layout.in_owners_order(disk for disk in layout.disks if disk.name in stored.nodes)
+    spare_pieces = scheme.tolerance(stored.live)
     return {
         "scheme": str(scheme),
         "coded": scheme.is_coded,
         "pieces": scheme.pieces,
         "live": stored.live,
-        "spare": scheme.tolerance(stored.live),
+        "spare": min(spare_pieces, stored.survived),
+        "shares_disks": stored.survived < spare_pieces,
         "chunks": stored.chunks,
-        "where": servers_listed(stored.nodes) if stored.nodes else "",
+        "where": layout.phrase(holders) if holders and is_admin else "",
     }
 
 
@@ -95,7 +108,9 @@ async def details(call: Call) -> Document:
     fs = past.reader(call, name)
     info = await fs.stat(name)
     properties = metadata.properties_of(info)
-    storage = await _storage(fs, info)
+    layout = await call.layout()
+    storage = await _storage(fs, info, layout)
+    user = await principal_of(call.fs.users)
     return {
         "type": properties.content_type or mimetypes.types_map.get(splitext(name)[1].lower(), ""),
         "media": media_type(name).partition("/")[0],
@@ -104,7 +119,7 @@ async def details(call: Call) -> Document:
         "metadata": _metadata(info),
         "tags": await _visible_tags(call, info),
         "lock": past.lock_document(info.lock),
-        "storage": [_stored_document(*each) for each in storage.items()],
+        "storage": [_stored_document(*each, layout, user.admin) for each in storage.items()],
         "sampled": sum(each.chunks for each in storage.values()) == MAX_CHUNKS,
     }
 
@@ -123,6 +138,10 @@ def _version_document(version: KeptVersion) -> Document:
 
 
 async def versions(call: Call) -> Document:
-    """List the versions of a file, as `dfs versions` does."""
-    kept = await call.fs.history.versions(call.text("name"))
-    return {"versions": [_version_document(each) for each in kept[:MAX_VERSIONS]], "count": len(kept)}
+    """List the newest versions of a file, and say whether it has ``more``."""
+    kept = await call.fs.history.versions(call.text("name"), limit=MAX_VERSIONS + 1)
+    return {
+        "versions": [_version_document(each) for each in kept[:MAX_VERSIONS]],
+        "more": len(kept) > MAX_VERSIONS,
+        "may_restore": (await principal_of(call.fs.users)).may(Right.WRITE, call.text("name")),
+    }

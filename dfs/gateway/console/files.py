@@ -1,4 +1,4 @@
-"""The console's calls on folders, uploads, downloads and shared links.
+"""The console's calls on folders, uploads and downloads.
 
 They do not go through S3's addresses, which cannot name a file outside of every bucket.  File ids are sent as text:
 JavaScript's numbers have 53 bits.
@@ -6,20 +6,22 @@ JavaScript's numbers have 53 bits.
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from functools import partial
 from urllib.parse import quote
 
+from attrs import evolve
+
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
-from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.errors import FileExists, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.client.names import is_bucket_name
 from dfs.client.remote_file import RemoteFile
 from dfs.client.s3_formats import s3_metadata as metadata
-from dfs.gateway.console import past
+from dfs.gateway.console import home, past
 from dfs.gateway.console.access import MAX_BUCKETS
-from dfs.gateway.console.call import Call, Document, argument, endpoint, versions_in
-from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
+from dfs.gateway.console.call import Call, Document, argument, each_entry, versions_in
 from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.memory import stream
 from dfs.gateway.s3 import conditions
@@ -27,15 +29,18 @@ from dfs.gateway.s3.auth.signature import UNSIGNED, Signature
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
 from dfs.protocol.messages import FileInfo, Right
-from dfs.runtime.concurrency import gather
-from dfs.runtime.units import format_size
+from dfs.protocol.messages.folders import quota_bytes, top_folder
+from dfs.runtime.units import format_duration, format_size
 
 MEDIA = {
     "png": "image/png", "jpg": "image/jpeg", "jpeg": "image/jpeg", "gif": "image/gif", "webp": "image/webp",
     "avif": "image/avif", "mp4": "video/mp4", "webm": "video/webm", "mp3": "audio/mpeg", "ogg": "audio/ogg",
-    "flac": "audio/flac", "wav": "audio/wav",
+    "flac": "audio/flac", "wav": "audio/wav", "m4a": "audio/mp4", "opus": "audio/ogg", "m4v": "video/mp4",
+    "mov": "video/mp4",  # Chromium plays it under this type, and saves video/quicktime
 }  # fmt: skip
 """The only types that are sent as what they are: none of them can hold a script."""
+GONE = "It was deleted or moved meanwhile."
+REPLACED = "It was replaced by another file meanwhile."
 
 
 def media_type(name: str) -> str:
@@ -65,6 +70,9 @@ async def list_folder(call: Call) -> Document:
     fs = past.reader(call, folder)
     page = await fs.folders.page(folder, delimiter="" if is_deep else "/", after=call.text("after"))
     entries: list[Document] = [{"name": name} for name in page.folders]
+    if not (is_deep or page.token or call.text("after") or call.optional("moment")):
+        own = home.folders_in(await principal_of(call.fs.users), folder)
+        entries += [{"name": name} for name in own if name not in page.folders]
     if entries and not folder and not call.request.query.get("moment"):
         sizes = await _bucket_sizes(call.fs)
         entries = [each | {"size": sizes[each["name"]]} if each["name"] in sizes else each for each in entries]
@@ -91,8 +99,9 @@ async def check_upload(call: Call) -> None:
     if "/" in name and needed > 0:
         with suppress(PermissionDenied):  # who may not list it learns at the end
             async for usage in call.fs.folders.usage(name[: name.index("/") + 1]):
-                if usage.quota is not None and usage.bytes + needed > usage.quota:
-                    left = format_size(max(0, usage.quota - usage.bytes))
+                used = quota_bytes(usage.bytes, usage.past)
+                if usage.quota is not None and used + needed > usage.quota:
+                    left = format_size(max(0, usage.quota - used))
                     raise HttpError(
                         403, f"The bucket's quota leaves only {left}. Delete files, or ask an admin to raise it."
                     )
@@ -106,6 +115,10 @@ async def upload(call: Call) -> Document:
         raise HttpError(411, "An upload needs the header Content-Length.")
     payload = Payload(request, Signature("", "", "", "", UNSIGNED), b"", services.runtime.threads, None)
     properties = metadata.from_headers({"content-type": request.headers.get("content-type", "")})
+    modified_ms = call.optional("modified") or "0"
+    if not re.fullmatch("[0-9]{1,13}", modified_ms) or int(modified_ms) * 10**6 >= 1 << 63:
+        raise HttpError(400, "The date of a file must lie between the years 1970 and 2262.")
+    properties = evolve(properties, modified_ns=int(modified_ms) * 10**6)
     result = await call.fs.upload(
         await payload.source(services.config.chunk_size),
         call.text("name"),
@@ -119,7 +132,16 @@ async def upload(call: Call) -> Document:
 
 async def download(call: Call) -> Response:
     name = call.text("name")
-    return _send(call.request, await past.reader(call, name).open(name))
+    return send(call.request, await past.reader(call, name).open(name))
+
+
+async def check_download(call: Call) -> None:
+    """Refuse a download before it begins.  A browser does not show why a download has failed."""
+    name = call.text("name")
+    try:
+        await past.reader(call, name).open(name)
+    except FileNotFound:
+        raise HttpError(404, GONE) from None
 
 
 def attachment(name: str) -> str:
@@ -127,7 +149,7 @@ def attachment(name: str) -> str:
     return f"attachment; filename*=UTF-8''{quote(name.rpartition('/')[2])}"
 
 
-def _send(request: Request, file: RemoteFile) -> Response:
+def send(request: Request, file: RemoteFile) -> Response:
     info = file.info
     etag = {"ETag": f'"{metadata.etag_of(info)}"'}
     try:
@@ -149,38 +171,20 @@ def _send(request: Request, file: RemoteFile) -> Response:
     return Response(206 if wanted else 200, headers, partial(stream, request.share, file, offset, length), length)
 
 
-async def share(call: Call) -> Document:
-    """Make a signed link to a file.  A link names one version, so it never gives away what is stored under that name
-    later.
-    """
-    seconds = argument(call.arguments, "seconds", int)
-    now = call.services.runtime.wall_time()
-    if not 1 <= seconds <= LIFETIMES["link"]:
-        raise HttpError(400, "A link must last between one second and seven days.")
-    info = (await call.fs.open(call.text("name"))).info  # only who may read may share
-    key = await (await call.services.client()).users.signing_key(call.access_key, day_of(now), *SCOPE)
-    expires = int(min(now + seconds, end_of(call.access_key)))
-    token = Token(call.access_key, day_of(now), expires, info.file_id).signed(key, "link")
-    label = quote(info.name.rpartition("/")[2].strip("."))  # for people and wget
-    return {"link": f"{endpoint(call.services, call.request)}/_share/{token}/{label}", "until": 1000 * token.expires}
-
-
-async def shared(request: Request, fs: Client, file_id: int) -> Response:
-    with suppress(FileNotFound):
-        file = await fs.open((await fs.stat(file_id=file_id)).name)
-        if file.info.file_id == file_id:
-            return _send(request, file)
-    raise HttpError(404, "This file was deleted or replaced. Ask for a new link.")
-
-
 # ---- names
 
 
-def _new_name(call: Call) -> str:
+def _new_name(call: Call, is_folder: bool) -> str:
+    """The full name for what the user has typed.  It may have several parts."""
+    parent = call.text("parent")
     name = call.text("name").strip().removesuffix("/")
     if {"", ".", ".."} & set(name.split("/")):
         raise HttpError(400, 'Choose another name: no part of it may be empty, "." or "..".')
-    return call.text("parent") + name
+    if is_folder and not parent and not is_bucket_name(name):
+        raise HttpError(
+            400, "S3 programs need a name of 3 to 63 lowercase letters, digits and dashes, as in photos-2026."
+        )
+    return parent + name
 
 
 async def _check_free(call: Call, folder: str) -> None:
@@ -190,34 +194,112 @@ async def _check_free(call: Call, folder: str) -> None:
 
 
 async def make_folder(call: Call) -> Document:
-    name = _new_name(call)
-    if not call.text("parent") and not is_bucket_name(name):
-        raise HttpError(
-            400, "S3 programs need a name of 3 to 63 lowercase letters, digits and dashes, as in photos-2026."
-        )
+    name = _new_name(call, is_folder=True)
     await _check_free(call, name)
     await call.fs.folders.make(name)
     return {"folder": f"{name}/"}
 
 
+async def _gone(call: Call, name: str, version: int) -> HttpError:
+    """The refusal for a file that has lost the name under which the page shows it."""
+    with suppress(FileNotFound, PermissionDenied):
+        if version and (now := (await call.fs.stat(file_id=version)).name) != name:
+            return HttpError(404, f"It was moved to {now} meanwhile.")
+    return HttpError(404, GONE)
+
+
+async def _move(call: Call, source: str, version: int, target: str) -> int:
+    """Give a file or a folder a name that is free.  Returns how many files of a folder have kept their old name.
+
+    :param version: of the file that the user saw, or 0 for any.
+    """
+    await _check_free(call, target)
+    try:
+        if source.endswith("/"):
+            return (await call.fs.folders.rename(source, target)).left
+        if version and (await call.fs.stat(source)).file_id != version:
+            raise HttpError(412, REPLACED)
+        await call.fs.rename(source, target)
+    except FileNotFound:
+        raise await _gone(call, source, version) from None
+    except FileExists:
+        raise HttpError(409, "A file with this name already exists.") from None
+    return 0
+
+
 async def rename(call: Call) -> Document:
+    """Give a file or a folder another name within its folder.  The answer has its new full ``name``."""
     source = call.text("source")
-    target = _new_name(call)
-    if source.endswith("/"):
-        await _check_free(call, target)
-        return {"left": (await call.fs.folders.rename(source, target)).left}
-    await call.fs.rename(source, target)
-    return {"left": 0}
+    is_folder = source.endswith("/")
+    typed = call.text("name").strip()
+    if "/" in (typed.removesuffix("/") if is_folder else typed):
+        raise HttpError(400, 'A name cannot contain "/". To put this into another folder, use Move.')
+    target = _new_name(call, is_folder) + ("/" if is_folder else "")
+    if question := await _expiry_question(call, top_folder(target), {source: target}):
+        return {"ask": question}
+    return {"name": target, "left": await _move(call, source, 0, target)}
 
 
-async def delete(call: Call) -> None:
+def _moved_name(name: str, folder: str) -> str:
+    return folder + name[name.removesuffix("/").rfind("/") + 1 :]
+
+
+async def _expiry_question(call: Call, bucket: str, new_names: dict[str, str]) -> str:
+    """What to ask if new names bring files under an expiry rule of this bucket, unless the user has confirmed it.  A
+    file keeps its age, so it may go at once.
+    """
+    if not bucket or (isinstance(call.arguments, dict) and call.arguments.get("confirmed") is True):
+        return ""
+    with suppress(PermissionDenied):
+        for rule in await call.fs.folders.expiry(bucket):
+            targets = [new for old, new in new_names.items() if not old.startswith(rule.prefix)]
+            holds_prefix = any(each.endswith("/") and rule.prefix.startswith(each) for each in targets)
+            is_covered = holds_prefix or any(each.startswith(rule.prefix) for each in targets)
+            if rule.enabled and rule.after_ms and is_covered:
+                return (
+                    f"An expiry rule deletes files in {rule.prefix} that are older than"
+                    f" {format_duration(rule.after_ms / 1000)}. The files keep their age, so they may go right away."
+                )
+    return ""
+
+
+async def move(call: Call) -> Document:
+    """Move files and folders into the folder ``to``.  Nothing there is replaced.  A folder has the version 0."""
+    entries = versions_in(call)
+    folder = call.text("to")
+    if not folder.endswith("/"):
+        raise HttpError(400, "Choose a bucket, or a folder in one.")
+    new_names = {name: _moved_name(name, folder) for name, _ in entries}
+    if question := await _expiry_question(call, top_folder(folder), new_names):
+        return {"ask": question}
+
+    async def one(name: str, version: int) -> None:
+        target = new_names[name]
+        if target == name:
+            raise HttpError(400, "It is in this folder already.")
+        if name == top_folder(name):
+            raise HttpError(400, "A bucket cannot be moved. Open it, and move what is in it.")
+        if name.endswith("/") and folder.startswith(name):
+            raise HttpError(400, "A folder cannot be moved into itself.")
+        if left := await _move(call, name, version, target):
+            reason = "their new names are taken, too long or over a quota"
+            raise HttpError(409, f"Its files are in {target} now, except for {left:,}: {reason}.")
+
+    return await each_entry(call, entries, one)
+
+
+async def delete(call: Call) -> Document:
     """Delete files, but only in the versions that the user saw."""
 
     async def one(name: str, version: int) -> None:
-        with suppress(FileNotFound):
+        try:
             await call.fs.delete(name, if_version=version)
+        except FileNotFound:
+            raise await _gone(call, name, version) from None
+        except PreconditionFailed:
+            raise HttpError(412, REPLACED) from None
 
-    await gather(call.services.runtime.reactor, [one(*each) for each in versions_in(call)])
+    return await each_entry(call, versions_in(call), one)
 
 
 async def remove_bucket(call: Call) -> None:
@@ -226,7 +308,7 @@ async def remove_bucket(call: Call) -> None:
 
 
 async def restore_bucket(call: Call) -> None:
-    """Restore the settings that a bucket has lost since a moment, after its files were restored."""
+    """Restore the settings that a bucket has lost since a moment, once its first files are back."""
     folder = call.text("folder")
     moment = past.moment_of(call.text("moment"), folder)
     result = await call.fs.history.undo(folder, moment, partial=True, differences=(), settings=True)

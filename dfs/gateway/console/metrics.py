@@ -17,6 +17,7 @@ from twisted.logger import Logger
 
 from dfs.client.admin.monitor import Monitor
 from dfs.client.errors import DFSError
+from dfs.gateway.certificate import Certificate
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
@@ -24,7 +25,8 @@ from dfs.gateway.unknown_proxies import UnknownProxies
 from dfs.gateway.upload_waits import UploadWaits
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import Outage, ReportGateway, SpaceSample
-from dfs.protocol.messages.metrics import IDLE_REPORT_INTERVAL, REPORT_INTERVAL
+from dfs.protocol.messages.audit import cut
+from dfs.protocol.messages.metrics import IDLE_REPORT_INTERVAL, MAX_CERTIFICATE_PROBLEM, REPORT_INTERVAL
 from dfs.runtime.address import Address
 from dfs.runtime.container import platform
 from dfs.runtime.ledger import Column
@@ -39,9 +41,15 @@ _log = Logger()
 
 
 class Reporter:
-    def __init__(self, services: Services, outages: Callable[[], tuple[Outage, ...]] = tuple) -> None:
+    def __init__(
+        self,
+        services: Services,
+        outages: Callable[[], tuple[Outage, ...]] = tuple,
+        certificate: Certificate | None = None,
+    ) -> None:
         self._services = services
         self._outages = outages
+        self._certificate = certificate
         self._counters = RequestCounters(services.runtime.reactor.seconds)
         self._first_byte = Durations()
         self._received = self._sent = 0
@@ -136,6 +144,7 @@ class Reporter:
             platform(),
             self._proxies.recent(),
             self._waits.sample(),
+            cut(self._certificate.problem, MAX_CERTIFICATE_PROBLEM) if self._certificate else "",
         )
 
     async def _record_space(self, monitor: Monitor) -> None:

@@ -2,35 +2,51 @@
 
 The page looks a moment up once and then sends its *token* with each call: the stamp, followed by ``~`` if some files of
 that moment may be gone.  A token grants nothing, because the cluster checks the rights and the completeness itself.
+
+A restore goes in steps, so that the page can show its progress and stop it.  The gateway keeps nothing between two
+steps: ``next`` in an answer has the arguments to add to the next request, or is None after the last step.
 """
 
 from __future__ import annotations
 
+import enum
 import re
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from functools import partial
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileExists, FileNotFound, HistoryGone, PreconditionFailed
-from dfs.client.past.undo import Difference
+from dfs.client.past.undo import Difference, UndoResult, compare_listings
 from dfs.gateway.console.call import Call, Document, argument, message_of, selection
 from dfs.gateway.http import HttpError
-from dfs.protocol.messages import Right, Snapshot
+from dfs.protocol.errors import QuotaExceeded
+from dfs.protocol.messages import FileInfo, Right, Snapshot
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.values import Lock
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.timeout import deadline
 
-MAX_CHANGES = 20_000  # that one restore makes; they are held in memory
+MAX_CHANGES = 20_000  # that one comparison finds; they are held in memory
+STEP = 250  # files that one request of a restore changes
 MAX_FAILURES = 20  # that are shown by name
 MAX_PREVIEWED = 200  # names
 COMPARE_TIMEOUT = 30.0  # seconds
 TOO_LARGE = "Choose a smaller folder, or use the command dfs undo."
+
+
+class Phase(enum.Enum):
+    """What the steps of an undo do.  As in `dfs undo`, added files are deleted only after all others are restored."""
+
+    RESTORE = ""
+    SPARE = "spare"  # restore the rest, after a file has failed
+    DELETE = "delete"
 
 
 def token_of(stamp: int, is_exact: bool) -> str:
@@ -61,8 +77,11 @@ def _snapshot_document(snapshot: Snapshot) -> Document:
 
 
 async def snapshots_of(fs: Client, bucket: str) -> list[Document]:
-    """A bucket's snapshots, newest first, without those that mirrors take for their rounds."""
-    snapshots = await fs.history.snapshots(bucket) if bucket else ()
+    """A bucket's snapshots, newest first, without those that mirrors take for their rounds.  A user of only a part
+    of the bucket is shown none.
+    """
+    is_shown = bucket and (await principal_of(fs.users)).may(Right.LIST, bucket)
+    snapshots = await fs.history.snapshots(bucket) if is_shown else ()
     return [_snapshot_document(each) for each in reversed(snapshots) if not each.mirror]
 
 
@@ -81,14 +100,25 @@ async def find_moment(call: Call) -> Document:
     }
 
 
-async def _differences(call: Call, after: str | None) -> AsyncIterator[Difference]:
-    """
-    Yield how the selected names differ between the request's moment and the token ``after``.  None is the present.
-    """
-    token = call.text("moment")
+async def _files_at(call: Call, token: str, prefix: str, after: str) -> AsyncIterator[FileInfo]:
+    """List the files with this prefix at a moment, behind the name ``after``."""
+    folders = call.fs.at(moment_of(token, prefix)).folders
+    while True:
+        page = await folders.page(prefix, delimiter="", after=after)
+        for info in page.files:
+            yield info
+        if not page.token:
+            return
+        after = page.files[-1].name
+
+
+async def _differences(call: Call, seen: str, after: str = "") -> AsyncIterator[Difference]:
+    """Yield how the selected names behind ``after`` differ between the request's moment and the token ``seen``."""
     for name in selection(call):
-        later = None if after is None else moment_of(after, name)
-        async for each in call.fs.history.diff(name, moment_of(token, name), later, partial=True):
+        if name < after and not after.startswith(name):
+            continue
+        old = _files_at(call, call.text("moment"), name, after)
+        async for each in compare_listings(old, _files_at(call, seen, name, after)):
             if name and not name.endswith("/") and each.name != name:
                 break  # a longer name that begins like the file's
             yield each
@@ -99,9 +129,9 @@ async def _present(call: Call) -> str:
     return token_of((await call.fs.history.moment(call.text("folder"))).stamp, False)
 
 
-async def _collect(call: Call, after: str) -> list[Difference]:
+async def _collect(call: Call, seen: str) -> list[Difference]:
     found = []
-    async for each in _differences(call, after):
+    async for each in _differences(call, seen):
         found.append(each)
         if len(found) > MAX_CHANGES:
             raise HttpError(400, f"More than {MAX_CHANGES:,} files differ. {TOO_LARGE}")
@@ -139,21 +169,79 @@ async def compare(call: Call) -> Document:
     }
 
 
+async def _next_step(call: Call, after: str, *, added: bool) -> list[Difference]:
+    """The next STEP differences: those of the added names, or the others."""
+    step = []
+    async for each in _differences(call, call.text("seen"), after):
+        if (each.before is None) == added:
+            step.append(each)
+            if len(step) == STEP:
+                break
+    return step
+
+
+async def make_step(
+    call: Call, moment: Moment, chosen: list[str], step: list[Difference], *, delete: bool = False
+) -> UndoResult:
+    """Undo these differences.  A deleted bucket that is ``chosen`` as a whole gets its settings of that moment back
+    with its first files, because the page may never ask for another step.
+
+    A bucket that exists keeps its settings: a former expiry rule must not reach the files of a new one.
+    """
+    fs = call.fs
+    touched = {top_folder(each.name) for each in step if each.before} - {""}
+    buckets = sorted(each for each in touched if each in chosen or "" in chosen)
+    deleted = [each for each in buckets if not await fs.folders.exists(each)]
+
+    result = await fs.history.undo(call.text("folder"), moment, delete=delete, partial=True, differences=step)
+    for bucket in deleted:
+        if await fs.folders.exists(bucket):
+            then = evolve(moment, folder=bucket)
+            settings = await fs.history.undo(bucket, then, partial=True, differences=(), settings=True)
+            result = evolve(result, failed=(*result.failed, *settings.failed))
+    return result
+
+
 async def undo(call: Call) -> Document:
-    """Make the changes that :func:`compare` showed.  A name that has changed since it was ``seen`` is left alone."""
+    """Make one step of the changes that :func:`compare` showed.  A name that has changed since it was ``seen`` is left
+    alone.
+    """
     delete = argument(call.arguments, "delete", bool)
-    moment = moment_of(call.text("moment"), call.text("folder"))
-    return await apply(call, moment, await _collect(call, call.text("seen")), delete)
-
-
-async def apply(
-    call: Call, moment: Moment, differences: list[Difference], delete: bool, settings: bool = False
-) -> Document:
-    """Undo these differences.  ``back`` in the answer has the arguments with which :func:`undo` takes that back."""
-    history = call.fs.history
     folder = call.text("folder")
-    before = await history.moment(folder)
-    result = await history.undo(folder, moment, delete=delete, partial=True, differences=differences, settings=settings)
+    moment = moment_of(call.text("moment"), folder)
+    try:
+        phase = Phase(call.optional("phase"))
+    except ValueError:
+        raise HttpError(400, "This is no step of a restore. Reload the page.") from None
+    run = partial(make_step, call, moment, selection(call), delete=delete)
+
+    step = await _next_step(call, call.optional("after"), added=phase is Phase.DELETE)
+    before = await call.fs.history.moment(folder)
+    result = await run(step)
+
+    lacks_room = bool(result.failed) and all(isinstance(error, QuotaExceeded) for _, error in result.failed)
+    if delete and phase is Phase.RESTORE and lacks_room:  # the added files must go first, so the rest is one step
+        found = await _collect(call, call.text("seen"))
+        rest = [each for each in found if each.before is None or each.name > step[-1].name]
+        last = await run([*(each for each, _ in result.failed), *rest])
+        result = evolve(last, restored=result.restored + last.restored)
+        return await answer_of(call, before, step + rest, result) | {"spared": last.kept > 0}
+
+    answer = await answer_of(call, before, step, result)
+    if result.failed and phase is Phase.RESTORE:
+        phase = Phase.SPARE
+    if len(step) == STEP:
+        answer["next"] = {"phase": phase.value, "after": step[-1].name}
+    elif delete and phase is Phase.RESTORE:
+        answer["next"] = {"phase": Phase.DELETE.value, "after": ""}
+    elif delete and phase is Phase.SPARE:
+        answer["spared"] = bool(await _next_step(call, "", added=True))
+    return answer
+
+
+async def answer_of(call: Call, before: Moment, differences: list[Difference], result: UndoResult) -> Document:
+    """Tell what a step has done since ``before``.  ``back`` has the arguments with which :func:`undo` takes it back."""
+    folder = call.text("folder")
     back = None
     with suppress(HistoryGone):  # there is no way back if the cluster keeps no trash
         await call.fs.at(before).folders.exists(folder)
@@ -163,23 +251,11 @@ async def apply(
     return {
         "restored": sum(each.before is not None for each in files),
         "deleted": sum(each.before is None for each in files) if result.deleted else 0,
-        "spared": delete and result.kept > 0,  # nothing is deleted unless all could be restored
+        "spared": False,
         "failed": len(failed),
         "failures": [_failure(*each) for each in result.failed[:MAX_FAILURES]],
         "back": back if result.restored or result.deleted else None,
-    }
-
-
-def joined(earlier: Document, later: Document) -> Document:
-    """Merge the answers of two calls of :func:`apply` into one.  ``earlier`` may be empty."""
-    if not earlier:
-        return later
-    back = earlier["back"] or later["back"]
-    return {
-        **{key: earlier[key] + later[key] for key in ("restored", "deleted", "failed")},
-        "spared": earlier["spared"] or later["spared"],
-        "failures": [*earlier["failures"], *later["failures"]][:MAX_FAILURES],
-        "back": back and back | {"seen": (later["back"] or back)["seen"]},
+        "next": None,
     }
 
 

@@ -19,12 +19,13 @@ from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
 from dfs.codec.text import pasted
-from dfs.gateway.console import access, archive, details, files, past, search, settings, sign_on, trash
+from dfs.gateway.console import access, archive, details, files, home, past, search, settings, sharing, sign_on, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json, within
 from dfs.gateway.console.cluster import backup, growth, health, notifications
 from dfs.gateway.console.https import way_to_https
 from dfs.gateway.console.manual import Manual
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
+from dfs.gateway.console.sharing import SHARE
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.facts import facts_of
 from dfs.gateway.http import HttpError, Request, Response
@@ -41,7 +42,6 @@ from dfs.runtime.errors import SettingError
 PAGES = "/_console/"
 API = "/_console/api/"
 MANUAL = "/_console/manual/"
-SHARE = "/_share/"
 CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
 READ_TIMEOUT = 10.0
 SCRAPE_TIMEOUT = 6.0  # Prometheus gives up after 10 s
@@ -64,8 +64,11 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST add-machine": growth.add_machine,
     "GET backup-buckets": backup.buckets,
     "POST test-target": backup.test_target,
+    "POST check-backup": backup.check,
     "POST backup-key": backup.new_key,
     "POST add-backup": backup.add,
+    "POST target-keys": backup.set_keys,
+    "GET backup-target": backup.stored_target,
     "POST leave-out": backup.leave_out,
     "POST copy-now": backup.copy_now,
     "GET notifications": notifications.targets,
@@ -73,17 +76,20 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST remove-notification": notifications.remove,
     "POST test-notifications": notifications.send_test,
     "GET files": files.list_folder,
+    "GET may": home.rights_in,
     "GET find": search.find,
     "GET details": details.details,
     "GET versions": details.versions,
     "GET zip-size": archive.measure,
     "GET zip": archive.download,
+    "GET check-download": files.check_download,
     "GET file": files.download,
     "POST check-upload": files.check_upload,
     "PUT file": files.upload,
-    "POST share": files.share,
+    "POST share": sharing.share,
     "POST folder": files.make_folder,
     "POST rename": files.rename,
+    "POST move": files.move,
     "POST delete": files.delete,
     "POST remove-bucket": files.remove_bucket,
     "POST restore-bucket": files.restore_bucket,
@@ -130,6 +136,9 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST remove-policy": access.remove_policy,
     "POST quota": access.set_quota,
 }
+OF_DISKS = ("GET growth", "POST add-disk", "POST add-machine", "POST whatif")
+"""These tell of the server's disks, so they are for admins."""
+DURING_OUTAGE = ("GET session", "GET health", "POST logout")
 STATUSES: dict[type[DFSError], int] = {FileExists: 409, HistoryGone: 410}  # where they differ from S3's
 COUNTED = {"GET file": "ConsoleDownload", "GET zip": "ConsoleDownload", "PUT file": "ConsoleUpload"}
 
@@ -212,10 +221,10 @@ class Console:
             return await self._metrics(request)
         if path.startswith(SHARE):
             request.exchange.operation = "SharedLink"
-            link, _ = await self._sessions.check(path.removeprefix(SHARE).partition("/")[0], "link")
+            link, _ = await self._sessions.check(sharing.token_in(path), "link")
             request.share.trust()
             fs = (await self._services.client()).acting_as(link.access_key, facts_of(request))
-            return await files.shared(request, fs, link.subject)
+            return await sharing.shared(request, fs, link.subject)
         if not path.startswith(PAGES):
             return Response(302, {"Location": f".{PAGES}"})
         if f"{path}/" == MANUAL:
@@ -237,21 +246,26 @@ class Console:
             return _json(way_to_https(self.https, external_url, request.origin, self._is_container))
         if route in self._sign_on.calls:
             return _json(await self._sign_on.calls[route](await _without_session(request)))
-        session, signer = await self._sessions.by_cookie(request)
+        session, signer = await self._sessions.by_cookie(request, may_be_stale=route in DURING_OUTAGE)
         request.share.trust()
         if route == "GET session":
             return _json(self._describe(request, session, signer))
         if route == "POST logout":
-            return _json(None, self._sessions.cookie(request, None))
+            return _json(await self._logout(session), self._sessions.cookie(request, None))
+        if route == "POST end-link":
+            await self._sessions.end_link(sharing.token_in(argument(await read_json(request), "link", str)), signer)
+            return _json(None)
         if route == "GET health":
             return _json(await self._health.document(signer))
         if route not in CALLS:
             raise HttpError(404, "The gateway does not know this call. Reload the page.")
+        if route in OF_DISKS and not signer.user.admin:
+            raise HttpError(403, "Only admins see the disks.")
         request.exchange.operation = COUNTED.get(route, "")
         arguments = await read_json(request) if request.method == "POST" else request.query
         own = await within(self._services, READ_TIMEOUT, self._services.client())
         fs = own.acting_as(signer.access_key, facts_of(request))
-        work = CALLS[route](Call(self._services, request, signer.access_key, fs, arguments))
+        work = CALLS[route](Call(self._services, request, signer.access_key, fs, arguments, self._health.layout))
         answer = await (within(self._services, READ_TIMEOUT, work) if request.method == "GET" else work)
         return answer if isinstance(answer, Response) else _json(answer)
 
@@ -266,6 +280,15 @@ class Console:
             signer = await self._by_typed(request, pasted(argument(given, "key", str)), argument(given, "secret", str))
         session = self._sessions.begin(signer)
         return _json(self._describe(request, session, signer), self._sessions.cookie(request, session))
+
+    async def _logout(self, session: Token) -> Document:
+        """End a session.  The browser loses its cookie even if the cluster cannot record that, and gets a ``note``."""
+        try:
+            await self._sessions.end(session)
+        except DFSError as error:
+            note = "This browser is signed out, but a copy of its cookie would work for up to 12 hours."
+            return {"note": f"{note} {message_of(error)}"}
+        return {}
 
     async def _by_typed(self, request: Request, access_key: str, secret: str) -> Signer:
         """Authenticate by a key and a secret that the user has typed.  A long key stays out of the audit log: it is
@@ -283,6 +306,7 @@ class Console:
         return {
             "name": signer.user.name,
             "admin": signer.user.admin,
+            "home": home.home_of(signer.user),
             "token": header_token(session),
             "endpoint": endpoint(self._services, request),
             "version": __version__,

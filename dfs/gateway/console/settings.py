@@ -7,31 +7,35 @@ and sends the change again with ``confirmed``.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 
 from attrs import asdict, evolve
 
+from dfs.client import consequences
 from dfs.client.admin.users import parse_rule, principal_of, require_actions
 from dfs.client.errors import PermissionDenied
 from dfs.client.event_rules import events_from_words, words_of
 from dfs.client.expiry import (
     describe_filter,
-    older_than,
     parse_tag,
     with_expiry,
     with_ids,
     with_rule_changed,
     without_expiry,
 )
-from dfs.client.past.history import erases_left_snapshots, milliseconds
+from dfs.client.past.history import milliseconds
 from dfs.client.s3_formats.cors import allowing, cors_of, origins_of
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
+from dfs.gateway.console.cluster import picture
 from dfs.gateway.http import HttpError
+from dfs.health.backups import backup_of, mirrors_of
 from dfs.health.layout import Layout
 from dfs.health.survival import limits_of_promise, of_scheme, promise
-from dfs.protocol.messages import ALL_BUCKETS, Action, EventRule, Right, Rule, Usage
+from dfs.health.words import count
+from dfs.protocol.messages import Action, EventRule, Right, Rule, Usage
 from dfs.protocol.messages.folders import (
     ExpiryFilter,
     ExpiryRule,
@@ -39,6 +43,7 @@ from dfs.protocol.messages.folders import (
     HistorySettings,
     Locking,
     Schedule,
+    quota_bytes,
     top_folder,
 )
 from dfs.protocol.messages.history import MAX_SNAPSHOTS
@@ -53,7 +58,7 @@ from dfs.protocol.redundancy import (
 )
 from dfs.protocol.rights.rules import right_names
 from dfs.protocol.values import LockMode, Properties
-from dfs.runtime.units import format_duration, format_size, parse_age, parse_size
+from dfs.runtime.units import SIZES, format_duration, parse_age, parse_size
 
 OFFERED = [Scheme.parse(word) for word in ("4+2", "3+2", "2+2", "2+1", "3", "2", "1")]
 MAX_SCHEDULES = 4
@@ -72,13 +77,30 @@ def _age(call: Call, key: str) -> float:
     return parse_age(text) if text else 0.0
 
 
+def _required_age(call: Call, key: str) -> float:
+    if not (age := _age(call, key)):
+        raise HttpError(400, "Enter a length of time above 0.")
+    return age
+
+
+def size_in(call: Call, key: str) -> int | None:
+    """Parse a size field into bytes, or None if it is empty.  It needs a unit, because few who type 50 mean bytes."""
+    text = " ".join(call.optional(key).split())
+    if not text:
+        return None
+    found = re.fullmatch(r"[0-9.]+ ?([a-z]+)", text.lower())
+    if not (found and found[1] in SIZES):
+        raise HttpError(400, f"{text!r} is not a size. Write a number and its unit, as in 50 GiB.")
+    return parse_size(text)
+
+
 def _filter(call: Call) -> ExpiryFilter | None:
     """Parse the tags and sizes to which an expiry rule is limited.  Tags are separated by commas, which S3 does not
     allow in them.
     """
-    tags, *sizes = (call.optional(key).strip() for key in ("tags", "larger_than", "smaller_than"))
+    tags = call.optional("tags").strip()
     pairs = [parse_tag(each.strip()) for each in tags.split(",")] if tags else []
-    return ExpiryFilter.of(pairs, *(parse_size(text) if text else None for text in sizes))
+    return ExpiryFilter.of(pairs, size_in(call, "larger_than"), size_in(call, "smaller_than"))
 
 
 def _is_confirmed(call: Call) -> bool:
@@ -86,6 +108,18 @@ def _is_confirmed(call: Call) -> bool:
 
 
 # ---- showing
+
+
+def usage_document(usage: Usage) -> Document:
+    """A bucket's usage.  ``counted`` is what counts against its quota."""
+    counted = quota_bytes(usage.bytes, usage.past)
+    return {"files": usage.files, "bytes": usage.bytes, "quota": usage.quota, "counted": counted}
+
+
+async def _backup(call: Call, folder: str) -> Document:
+    """Whether a bucket is backed up.  The gateway's own login asks, because a user may not see every mirror."""
+    own = (await call.services.client()).mirrors
+    return asdict(backup_of(folder, await own.list(), await own.unprotected()))
 
 
 def _rule_documents(rules: Sequence[Rule]) -> list[Document]:
@@ -169,11 +203,13 @@ async def overview(call: Call) -> Document:
     with suppress(PermissionDenied):
         expiry = [_expiry_document(rule) for rule in with_ids(await fs.folders.expiry(folder))]
     may = {name: user.may(Right[name.upper()], folder) for name in ("manage", "delete", "write")}
+    mirrors = mirrors_of(folder, await fs.mirrors.list())  # their targets and problems name paths of the server
     locking = settings.locking
     cors = cors_of(settings.properties or Properties())
     return {
+        "exists": info.exists,
         "may": {"admin": user.admin, **may},
-        "usage": usage and {"files": usage.files, "bytes": usage.bytes, "quota": usage.quota},
+        "usage": usage and usage_document(usage),
         "past": asdict(info.past),
         "public": _rule_documents(settings.public.rules(folder)),
         "cors": {"rules": [asdict(rule) for rule in cors], "origins": origins_of(cors)},
@@ -188,7 +224,8 @@ async def overview(call: Call) -> Document:
         "locking": locking and {"mode": locking.mode.name.lower(), "default_ms": locking.default_ms},
         "expiry": expiry,
         "events": [_event_document(rule) for rule in await fs.notify.rules(folder)],
-        "mirrors": [asdict(each) for each in await fs.mirrors.list() if each.folder in (folder, ALL_BUCKETS)],
+        "backup": await _backup(call, folder),
+        "mirrors": [picture.mirror(each) for each in mirrors if user.admin or each.user == user.name],
         "exempt": settings.is_exempt,
     }
 
@@ -239,10 +276,8 @@ async def inherit_window(call: Call) -> Document | None:
 
 def _before_less_history(call: Call, info: FolderInfo, keep: float) -> Document | None:
     """The question to ask if ``keep`` seconds are less than the bucket keeps now, whether inherited or not."""
-    window = info.history.window_ms / 1000
-    if keep < window and not _is_confirmed(call):
-        return {"ask": f"History is kept for {format_duration(window)} now. Less erases older files for good."}
-    return None
+    erased = consequences.of_window(info, keep)
+    return {"ask": erased} if erased and not _is_confirmed(call) else None
 
 
 async def create_snapshot(call: Call) -> None:
@@ -257,23 +292,26 @@ async def delete_snapshot(call: Call) -> Document | None:
     folder = _bucket(call)
     label = call.text("label")
     if not _is_confirmed(call):
-        return {"ask": "The files that only this snapshot holds are erased for good."}
+        return {"ask": await consequences.of_snapshot(call.fs, folder, label)}
     await call.fs.history.delete_snapshot(folder, label)
     return None
 
 
-async def set_schedule(call: Call) -> None:
+async def set_schedule(call: Call) -> Document | None:
     """Schedule snapshots, as `dfs snapshot schedule` does.  A count of 0 ends the schedule with this period."""
     folder = _bucket(call)
-    every_ms = milliseconds(parse_age(call.text("every")))
-    if not 0 <= (count := argument(call.arguments, "count", int)) <= MAX_SNAPSHOTS:
+    every_ms = milliseconds(_required_age(call, "every"))
+    if not 0 <= (kept := argument(call.arguments, "count", int)) <= MAX_SNAPSHOTS:
         raise HttpError(400, f"A bucket has at most {MAX_SNAPSHOTS:,} snapshots.")
     former = (await call.fs.folders.info(folder)).history.schedules
-    added = Schedule(every_ms, count, any(each.after_rounds for each in former))  # so it is in a mirror's copy
-    schedules = [each for each in former if each.every_ms != every_ms] + [added] * (count > 0)
+    added = Schedule(every_ms, kept, any(each.after_rounds for each in former))  # so it is in a mirror's copy
+    schedules = [each for each in former if each.every_ms != every_ms] + [added] * (kept > 0)
     if len(schedules) > MAX_SCHEDULES:
         raise HttpError(400, f"A bucket has at most {MAX_SCHEDULES} schedules. Remove one first.")
+    if not _is_confirmed(call) and (erased := await consequences.of_schedules(call.fs, folder, schedules)):
+        return {"ask": erased}
     await call.fs.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
+    return None
 
 
 async def inherit_schedules(call: Call) -> Document | None:
@@ -281,12 +319,8 @@ async def inherit_schedules(call: Call) -> Document | None:
     folder = _bucket(call)
     info = await call.fs.folders.info(folder)
     default = info.default_history or HistorySettings()
-    counts = {each.every_ms: each.count for each in info.history.schedules}
-    is_fewer = any(each.count < counts.get(each.every_ms, 0) for each in default.schedules)
-    taken = await call.fs.history.snapshots(folder)
-    erases = is_fewer or erases_left_snapshots(default.schedules, info.history.schedules, taken)
-    if erases and not _is_confirmed(call):
-        return {"ask": "The default keeps fewer snapshots, so the oldest ones of this bucket are erased for good."}
+    if not _is_confirmed(call) and (erased := await consequences.of_schedules(call.fs, folder, default.schedules)):
+        return {"ask": erased}
     await call.fs.history.use_default(folder, keep=False)
     return None
 
@@ -302,16 +336,16 @@ async def set_locking(call: Call) -> Document | None:
     mode = LockMode.__members__.get(call.text("mode").upper())
     if mode is None:
         raise HttpError(400, "The mode of a lock is governance, compliance or none.")
-    length = parse_age(call.text("length")) if mode else 0.0
+    length = _required_age(call, "length") if mode else 0.0
     former = (await call.fs.folders.info(folder)).settings.locking
     locking = evolve(former or Locking(), mode=mode, default_ms=milliseconds(length))
     if mode is LockMode.COMPLIANCE and locking.default_ms > locking.longest_ms:  # before versioning is turned on
         raise HttpError(400, f"A lock in compliance mode lasts at most {format_duration(locking.longest_ms / 1000)}.")
-    consequences = [] if former else ["This bucket will have versioning and locks for good."]
+    effects = [] if former else ["This bucket will have versioning and locks for good."]
     if mode is LockMode.COMPLIANCE:
-        consequences.append(f"Nobody can remove a new version for {format_duration(length)}, not even an admin.")
-    if consequences and not _is_confirmed(call):
-        return {"ask": " ".join(consequences)}
+        effects.append(f"Nobody can remove a new version for {format_duration(length)}, not even an admin.")
+    if effects and not _is_confirmed(call):
+        return {"ask": " ".join(effects)}
     await require_actions(call.fs.users, Action.PUT_LOCKING, folder)
     await call.fs.versions.enable(folder)
     await call.fs.versions.set_locking(folder, locking)
@@ -325,6 +359,8 @@ async def set_expiry(call: Call) -> Document | None:
     """
     folder = _bucket(call)
     prefix = call.text("prefix")
+    if not prefix.startswith(folder):
+        raise HttpError(400, f"The folder must lie in this bucket, so begin it with {folder}.")
     after = _age(call, "after")
     versions_after = _age(call, "versions_after")
     name = call.optional("rule")
@@ -336,14 +372,12 @@ async def set_expiry(call: Call) -> Document | None:
         rules = without_expiry(former, prefix, name, only)
     elif name:
         rules = with_rule_changed(former, prefix, name, after, versions_after)
-        only = next(rule.filter for rule in with_ids(former) if (rule.prefix, rule.name) == (prefix, name))
     else:
         rules = with_expiry(former, prefix, after or None, versions_after or None, only)
-    is_off = any(rule.name == name and not rule.enabled for rule in rules)
-    if after and not is_off and not _is_confirmed(call):
-        files, size = await older_than(call.fs.list(prefix), 1000 * (call.services.runtime.wall_time() - after), only)
-        if files:
-            return {"ask": f"This deletes {files:,} file{'s' * (files > 1)} with {format_size(size)} right away."}
+    now = call.services.runtime.wall_time()
+    erased = "" if _is_confirmed(call) else await consequences.of_expiry(call.fs, former, rules, now, is_added=not name)
+    if erased:
+        return {"ask": erased}
     await call.fs.folders.set_expiry(folder, rules, former)
     return None
 
@@ -401,9 +435,13 @@ async def remove_mirror(call: Call) -> Document | None:
 async def confirm_deletes(call: Call) -> Document | None:
     """Confirm a mirror's held deletes, as `dfs mirror confirm` does."""
     name = call.text("name")
+    held = argument(call.arguments, "count", int)
+    if not 0 < held < 1 << 63:
+        raise HttpError(400, "The mirror holds no deletes back. Reload the page.")
     if not _is_confirmed(call):
-        return {"ask": "The target may hold the last copy of these files. If they went by mistake, restore them here."}
-    await call.fs.mirrors.confirm(name, count=argument(call.arguments, "count", int))
+        deleted = f"This deletes {count(held, 'file')} at the target, which may hold the last copy."
+        return {"ask": f"{deleted} If they went by mistake, restore them first."}
+    await call.fs.mirrors.confirm(name, count=held)
     return None
 
 

@@ -2,7 +2,8 @@
 Pure.
 
 The MAC is made with the user's signing key of that day.  So every gateway can check a token, none stores one, and it
-ends when the key is revoked.  The purpose is part of the MAC: a shared link is never a session.
+ends when the key is revoked.  The cluster remembers only the ``id`` of a token that was ended early, until it expires.
+The purpose is part of the MAC: a shared link is never a session.
 """
 
 from __future__ import annotations
@@ -58,6 +59,11 @@ class Token:
 
     def __str__(self) -> str:
         return f"{self.access_key}.{self.day}.{self.expires}.{self.subject:x}.{self.mac}"
+
+    @property
+    def id(self) -> int:
+        """Half of the MAC, which tells this token from all others."""
+        return int(self.mac[:16], 16)
 
     def signed(self, key: bytes, purpose: str) -> Token:
         message = f"{purpose} {evolve(self, mac='')}".encode()

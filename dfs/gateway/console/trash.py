@@ -1,7 +1,7 @@
 """Finds and restores deleted or replaced files for the console: those in the trash, and those of buckets with versions.
 
-The cluster keeps files, not deletions.  Files that went at about the same time, from a folder that is no longer there,
-are shown and restored as that folder.
+The cluster keeps files, not deletions.  Files that went at about the same time, and left their folder empty,
+are shown and restored as that folder.  That holds also if new files were stored under its name since.
 
 A search is bounded, and its answer says where it stopped.  The restore of a folder reads everything in it.
 """
@@ -17,14 +17,14 @@ from attrs import define
 
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
-from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.errors import BadTime, FileNotFound, HistoryGone, PermissionDenied
 from dfs.client.past.undo import Difference
 from dfs.codec.record import record
 from dfs.gateway.console import past
-from dfs.gateway.console.call import Call, Document, argument, versions_in
+from dfs.gateway.console.call import Call, Document, argument, each_entry, versions_in
 from dfs.gateway.http import HttpError
 from dfs.health.words import sentence_of, trash_warning
-from dfs.protocol.messages import FileInfo, TrashOrder, Version, VersionPage
+from dfs.protocol.messages import FileInfo, Right, TrashOrder, Version, VersionPage
 from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.concurrency import gather, pause
 
@@ -32,6 +32,8 @@ MAX_FILES = 60_000  # that one request holds at a time
 MAX_TRASHED = 200_000  # the newest, that one search reads
 MAX_VERSIONS = 20_000  # the same
 MAX_ROWS = 500
+SAMPLED_FILES = 20  # of a folder, to tell whether it is newer than a deletion
+MAX_LOOKS_BACK = 200  # into the history of folders, in one search
 MAX_RECENT = 5  # changes that are offered as moments
 DELETION_GAP_MS = 30_000  # a longer pause ends the deletion of a folder
 MAX_DELETION_MS = 86_400_000  # how far a restore looks beyond the times that it is given
@@ -97,11 +99,11 @@ class _Search:
         hidden = [each async for each in self._behind_markers(after, MAX_VERSIONS) if text in each.info.name.casefold()]
         return sorted([*found, *hidden], key=lambda each: -each.at_ms)
 
-    async def all(self) -> AsyncIterator[Gone]:
-        """Yield all deleted files, in the order of their names."""
-        hidden = self._behind_markers("", None)
+    async def all(self, after: str = "") -> AsyncIterator[Gone]:
+        """Yield all deleted files whose names follow ``after``, in the order of their names."""
+        hidden = self._behind_markers(after, None)
         waiting = await anext(hidden, None)
-        async for each in self._in_trash(self._folder, TrashOrder.BY_NAME):
+        async for each in self._in_trash(self._folder, TrashOrder.BY_NAME, after):
             while waiting and waiting.info.name < each.info.name:
                 yield waiting
                 waiting = await anext(hidden, None)
@@ -110,10 +112,10 @@ class _Search:
             yield waiting
             waiting = await anext(hidden, None)
 
-    async def _in_trash(self, prefix: str, order: TrashOrder) -> AsyncIterator[Gone]:
+    async def _in_trash(self, prefix: str, order: TrashOrder, after: str = "") -> AsyncIterator[Gone]:
         call = self._call
         began_ms = int(1000 * call.services.runtime.wall_time()) - await call.fs.cluster_time_ms()
-        async for each in call.fs.trash(prefix, order):
+        async for each in call.fs.trash(prefix, order, after=after):
             yield Gone(each.info, each.until_ms, began_ms + each.ends_ms)
 
     async def _behind_markers(self, after: str, limit: int | None) -> AsyncIterator[Gone]:
@@ -154,20 +156,40 @@ class _Search:
 
 
 class _Folders:
-    """Remembers which folders exist, so that the cluster is asked once for each."""
+    """Finds the folders that went with a file.  The cluster is asked once for the present of each."""
 
     def __init__(self, fs: Client) -> None:
         self._fs = fs
-        self._exists: dict[str, bool] = {}
+        self._since_ms: dict[str, int | None] = {}  # when its oldest file was stored, or None if the folder is gone
+        self._restored_ms: dict[str, int] = {}  # since when its files are back, or 0 unless all were restored
+        self._looks_back = 0
 
-    async def highest_missing(self, folders: list[str]) -> str:
-        """The first of these folders that is gone, or ""."""
+    def is_present(self, folder: str) -> bool:
+        return self._since_ms[folder] is not None
+
+    async def highest_missing(self, folders: list[str], at_ms: int) -> str:
+        """The first of these folders that is gone, or that was gone at this time and has only newer files.  Or ""."""
         for folder in folders:
-            if folder not in self._exists:
-                self._exists[folder] = await self._fs.folders.exists(folder)
-            if not self._exists[folder]:
+            if folder not in self._since_ms:
+                page = await self._fs.folders.page(folder, delimiter="", limit=SAMPLED_FILES)
+                self._since_ms[folder] = min((info.created_ms for info in page.files), default=None)
+                self._restored_ms[folder] = min((info.restored_ms for info in page.files), default=0)
+            if self._restored_ms[folder] > at_ms:  # its restore was stopped before this file
+                return folder
+            since_ms = self._since_ms[folder]
+            if since_ms is None or (since_ms > at_ms and await self._was_missing(folder, at_ms)):
                 return folder
         return ""
+
+    async def _was_missing(self, folder: str, at_ms: int) -> bool:
+        """Ask the history, because a folder whose files were all replaced has only newer files too."""
+        self._looks_back += 1
+        if self._looks_back <= MAX_LOOKS_BACK:
+            with suppress(BadTime, HistoryGone, PermissionDenied):  # then its files are listed one by one
+                when = datetime.fromtimestamp((at_ms + 0.5) / 1000, UTC)
+                moment = await self._fs.history.moment(folder, when, partial=True)
+                return not await self._fs.at(moment).folders.exists(folder)
+        return False
 
 
 def _folders_above(name: str) -> list[str]:
@@ -185,15 +207,20 @@ async def _rows(call: Call, gone: list[Gone], search: str) -> list[Row]:
             await pause(call.services.runtime.reactor, 0.0)  # other requests get their turn
         name = each.info.name
         above = [folder for folder in _folders_above(name) if each.at_ms and search in folder.casefold()]
-        if len(rows) > MAX_ROWS:  # only the folders that have a row can still grow
-            above = [folder for folder in above if folder in latest]
-        folder = await folders.highest_missing(above)
-        if (row := latest.get(folder)) and row.oldest.at_ms - each.at_ms <= DELETION_GAP_MS:
+        of_folders = (latest[folder] for folder in above if folder in latest)
+        if row := next((row for row in of_folders if row.oldest.at_ms - each.at_ms <= DELETION_GAP_MS), None):
             row.files.setdefault(name, each)
-        elif len(rows) <= MAX_ROWS and (folder or not name.endswith("/")):
-            rows.append(Row(folder or name, {name: each}))
+        elif len(rows) <= MAX_ROWS:
+            folder = await folders.highest_missing(above, each.at_ms)
+            if folder or not name.endswith("/"):
+                rows.append(Row(folder or name, {name: each}))
             if folder:
                 latest[folder] = rows[-1]
+
+    # The only file of a folder that is there again is shown as a file, which can be restored under another name.
+    for row in rows:
+        if row.name.endswith("/") and folders.is_present(row.name) and len(row.files) == 1:
+            row.name = row.newest.info.name
     return rows
 
 
@@ -221,6 +248,9 @@ async def deleted(call: Call) -> Document:
     search = _Search(call, "")
     rows = await _rows(call, await search.newest(text, call.request.query.get("after", "")), text)
     shown = await gather(call.services.runtime.reactor, (_row_document(call.fs, row) for row in rows[:MAX_ROWS]))
+    user = await principal_of(call.fs.users)
+    for row, document in zip(rows, shown, strict=False):
+        document["may_restore"] = user.may(Right.WRITE, row.newest.info.name)
     more = len(rows) > MAX_ROWS or search.is_cut or bool(search.stopped_at)
     return {"entries": shown, "more": more, "stopped_at": search.stopped_at, "is_cut": search.is_cut}
 
@@ -241,39 +271,46 @@ async def _whole_deletion(search: _Search, first: int, last: int) -> tuple[int, 
     return first, last
 
 
-async def _batches(search: _Search, first: int, last: int) -> AsyncIterator[tuple[list[FileInfo], bool]]:
-    """Yield the last file that each name lost between these times, MAX_FILES names at a time, and whether more
-    follow."""
+async def _next_step(search: _Search, first: int, last: int, after: str) -> tuple[list[FileInfo], bool]:
+    """The last file that each of the next names lost between these times, and whether more follow."""
     files: dict[str, Gone] = {}
-    async for each in search.all():
+    async for each in search.all(after):
         name = each.info.name
         if first <= each.at_ms <= last:
-            if name not in files and len(files) == MAX_FILES:
-                yield [gone.info for gone in files.values()], True
-                files = {}
+            if name not in files and len(files) == past.STEP:
+                return [gone.info for gone in files.values()], True
             files[name] = max(each, files.get(name, each), key=lambda gone: gone.at_ms)
-    if not files:
+    if not files and not after:
         raise HttpError(404, "This folder was restored already, or is no longer kept. Reload the page.")
-    yield [gone.info for gone in files.values()], False
+    return [gone.info for gone in files.values()], False
 
 
 async def restore_folder(call: Call) -> Document:
-    """Give each name in the folder the last file that it lost in the deletion from ``first`` to ``last``."""
+    """Give each name in the folder the last file that it lost in the deletion from ``first`` to ``last``.
+
+    It makes one step, as :func:`past.undo` does.
+    """
     folder = call.text("folder")
     first = argument(call.arguments, "first", int)
     last = argument(call.arguments, "last", int)
+    after = call.optional("after")
     if not folder.endswith("/"):
         raise HttpError(400, "The name of a folder ends in /.")
     search = _Search(call, folder)
-    first, last = await _whole_deletion(search, first, last)
-    before = datetime.fromtimestamp(min(max(0, first - 1) / 1000, call.services.runtime.wall_time()), UTC)
-    moment = await call.fs.history.moment(folder, before, partial=True)  # a bucket gets the settings that it had then
-    is_gone = not await call.fs.folders.exists(folder)  # a former expiry rule must not reach the files of a new one
-    done: Document = {}
-    async for files, more in _batches(search, first, last):
-        differences = [Difference(info.name, info, None) for info in files]
-        done = past.joined(done, await past.apply(call, moment, differences, False, settings=is_gone and not more))
-    return done
+    history = call.fs.history
+    if not after:
+        first, last = await _whole_deletion(search, first, last)
+    then = datetime.fromtimestamp(min(max(0, first - 1) / 1000, call.services.runtime.wall_time()), UTC)
+    moment = await history.moment(folder, then, partial=True)  # a bucket gets the settings that it had then
+
+    files, more = await _next_step(search, first, last, after)
+    step = [Difference(info.name, info, None) for info in files]
+    before = await history.moment(folder)
+    result = await past.make_step(call, moment, [folder], step)
+    answer = await past.answer_of(call, before, step, result)
+    if more:
+        answer["next"] = {"first": first, "last": last, "after": files[-1].name}
+    return answer
 
 
 async def _had_name(fs: Client, file_id: int, name: str) -> bool:
@@ -286,7 +323,7 @@ async def _had_name(fs: Client, file_id: int, name: str) -> bool:
     return False
 
 
-async def restore(call: Call) -> None:
+async def restore(call: Call) -> Document:
     """
     Restore files, as `dfs trash restore` does.  The former name needs the right to write, and any other the rights of a
     move.
@@ -300,7 +337,7 @@ async def restore(call: Call) -> None:
                 raise
             await call.fs.restore(version)
 
-    await gather(call.services.runtime.reactor, [one(*each) for each in versions_in(call)])
+    return await each_entry(call, versions_in(call), one)
 
 
 async def retention(call: Call) -> Document:

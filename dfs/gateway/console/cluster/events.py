@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from dfs.health.layout import MAX_NAMED, Layout
-from dfs.health.words import in_order, listed
+from dfs.health.words import count, listed
 from dfs.protocol.messages import Event, EventKind
 from dfs.runtime.units import format_size
 
@@ -42,7 +42,9 @@ def lately(events: Sequence[Event], layout: Layout) -> list[tuple[int, str]]:
 def _message(run: Sequence[Event], layout: Layout) -> str:
     nodes = {event.node for event in run}
     known = [disk for disk in layout.disks if disk.name in nodes]
-    names = layout.names(known) + sorted(nodes - {disk.name for disk in known}, key=in_order)
+    names = layout.names(known)
+    if gone := len(nodes) - len(known):  # their paths are no longer known, and no page shows their ids
+        names.append(count(gone, f"former {layout.noun}"))
     disks = listed(names) if len(names) <= MAX_NAMED else f"{len(nodes)} {layout.noun}s"
     size = format_size(sum(event.bytes for event in run))
     return EVENTS[run[0].kind].format(disks=disks, size=size, reason=run[-1].detail)

@@ -13,6 +13,7 @@ from typing import Any
 from attrs import asdict, evolve
 
 from dfs.client.admin.mirror_records import unprotected_document
+from dfs.client.admin.status import best_view
 from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client
@@ -25,11 +26,11 @@ from dfs.gateway.services import Services
 from dfs.health import Advice, Health, Tone, Verdict
 from dfs.health.advice import needs_owner
 from dfs.health.capacity import room_sentences
+from dfs.health.layout import Layout, layout_of
 from dfs.health.survival import metadata_fate, metadata_sentence
 from dfs.health.words import count, joined, scheme_name
 from dfs.protocol.errors import DFSError, Unavailable
-from dfs.protocol.messages import NodeChange, Overview, Right, Unprotected, mirrored_prefix
-from dfs.protocol.rights.evaluation import Principal
+from dfs.protocol.messages import NodeChange, Overview
 from dfs.runtime.concurrency import pause
 from dfs.runtime.locks import Lock, locked
 from dfs.runtime.units import format_size
@@ -37,22 +38,18 @@ from dfs.runtime.units import format_size
 MAX_SURVEYED = 200_000  # chunks or files, for "what if"
 SURVEY_SLICE_SECONDS = 0.004  # seconds of work between two pauses of a survey
 CACHE_SECONDS = 0.5  # seconds for which a poll is used again
+LAYOUT_SECONDS = 60  # the same, if only the places of the disks are needed
 CLUSTER_TIMEOUT = 5.0
 EVENTS_READ = 200
 
 
-def verdict_document(health: Health, is_admin: bool) -> Document:
-    """The health verdict as JSON.  Only admins get advice and the texts of problems, which may name folders that others
-    must not see.
-    """
+def verdict_document(health: Health) -> Document:
+    """The health verdict as JSON, for admins."""
     verdict = health.verdict
     others = [problem for problem in health.problems if problem != verdict.problem]
     problems = [{"summary": each.summary, "effect": each.effect} for each in others]
     todo = [*dict.fromkeys((*(each for problem in health.problems for each in problem.advice), *health.advice))]
-    if not is_admin:
-        problems = [{"summary": "The cluster needs an admin.", "effect": ""}][: len(others)]
-        todo = [Advice("Tell an admin.", "Admins see here what to do.")][: len(health.problems)]
-    elif health.can_upload and not health.files:
+    if health.can_upload and not health.files:
         todo.append(Advice("Store a first file.", link="#/files/"))
     todo = todo or [Advice("See the problems above." if others else "Nothing.")]
     return {
@@ -66,6 +63,12 @@ def verdict_document(health: Health, is_admin: bool) -> Document:
             for each in todo
         ],
     }
+
+
+def verdict_for_users(verdict: Verdict) -> Document:
+    """The verdict for those who are no admins: only its sign, because its words name disks, machines and folders."""
+    sign = _sign(verdict)
+    return {"tone": verdict.tone.value, "sign": sign, "headline": "The storage needs an admin." if sign else ""}
 
 
 def _sign(verdict: Verdict) -> str:
@@ -95,6 +98,8 @@ class SafetyPage:
         self._lock = Lock()
         self._polled_at = float("-inf")
         self._health: Health | None = None
+        self._layout = Layout()
+        self._layout_at = float("-inf")
         self._is_stale = True
         self._picture: Document | None = None  # this and the next are of the last poll that the leader answered
         self._mirrors: list[Document] = []
@@ -102,34 +107,35 @@ class SafetyPage:
     async def document(self, signer: Signer) -> Document:
         await locked(self._lock, self._refresh)
         assert self._health is not None
-        document = self._shown_to(signer.user, self._health)
-        document["no_backup"] = await self._unprotected(signer, self._health)
-        if signer.user.admin and not self._is_stale:
+        health = self._health
+        document: Document = {"stale": self._is_stale}
+        if not signer.user.admin:
+            return document | {"verdict": verdict_for_users(health.verdict)}
+
+        document |= {
+            "verdict": verdict_document(health),
+            "picture": self._picture,
+            "mirrors": self._mirrors,
+            "no_backup": health.unprotected and unprotected_document(health.unprotected),
+        }
+        if not self._is_stale:
             with suppress(Unavailable):  # the next poll shows it
-                document["events"] = await within(self._services, CLUSTER_TIMEOUT, self._events(signer, self._health))
+                document["events"] = await within(self._services, CLUSTER_TIMEOUT, self._events(signer, health))
         return document
 
-    def _shown_to(self, user: Principal, health: Health) -> Document:
-        return {
-            "stale": self._is_stale,
-            "verdict": verdict_document(health, user.admin),
-            "picture": self._picture,
-            "mirrors": [mirror for mirror in self._mirrors if user.may(Right.LIST, mirrored_prefix(mirror["folder"]))],
-        }
+    async def layout(self) -> Layout:
+        """The disks and machines as they were lately.  Asking each time would wait for each machine that is down.
 
-    async def _unprotected(self, signer: Signer, health: Health) -> Document | None:
-        """The buckets without a backup, as far as this user may list them.  The gateway's own login has found them, so
-        the others are removed here.
+        It asks only for the members' status, because a whole poll costs more as buckets and files grow.
         """
-        if (found := health.unprotected) is None:
-            return None
-        if found.is_cut and not signer.user.admin:  # this user's buckets may lie behind the cut
-            fs = (await self._services.client()).acting_as(signer.access_key)
-            with suppress(Unavailable):
-                return unprotected_document(await within(self._services, CLUSTER_TIMEOUT, fs.mirrors.unprotected()))
-            return None
-        shown = tuple(each for each in found.buckets if signer.user.may(Right.LIST, each.folder))
-        return unprotected_document(Unprotected(shown, found.is_cut))
+        now = self._services.runtime.reactor.seconds()
+        if now - self._layout_at > LAYOUT_SECONDS:
+            fs = await self._services.client()
+            look = await fs.monitor.look_at_members()
+            self._layout = layout_of(best_view(look.views), look.views)
+            if look.leader is not None:  # only the leader knows all disks
+                self._layout_at = now
+        return self._layout
 
     async def _events(self, signer: Signer, health: Health) -> list[Document]:
         fs = (await self._services.client()).acting_as(signer.access_key)
@@ -154,6 +160,8 @@ class SafetyPage:
         if overview is not None:
             self._picture = self._draw(health, overview)
             self._mirrors = picture.mirrors(health)
+            self._layout = health.layout
+            self._layout_at = self._services.runtime.reactor.seconds()
         self._is_stale = overview is None
         self._health = health
 
@@ -172,7 +180,6 @@ class SafetyPage:
             "lines": lines,
             "machines": picture.machines(health),
             "disks": disks.rows(health),
-            "shares_disks": layout.noun != "disk",
             "routes": [asdict(route) for route in overview.routes],
             "metadata": metadata_sentence(layout),
         }

@@ -16,12 +16,13 @@ from dfs.client.admin.survey import Part
 from dfs.codec.record import record
 from dfs.disk.probe import DiskState
 from dfs.health import Health, ProblemKind
+from dfs.health.backups import progress_of
 from dfs.health.layout import Disk, Layout, Starter
+from dfs.health.mirror_status import MirrorStatus
 from dfs.health.words import spelled
 from dfs.protocol.messages import Census, Redundancy, SurveyedChunk
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
-from dfs.runtime.units import format_duration
 
 MAX_LINES = 5
 STATES = {NodeState.ALIVE: "", NodeState.SUSPECT: "silent", NodeState.MAINTENANCE: "in maintenance"}
@@ -191,5 +192,9 @@ def _tight(disk: Disk) -> dict[str, float] | None:
     return {"free": disk.free, "taken": 1 - disk.free / disk.size}
 
 
+def mirror(status: MirrorStatus) -> dict[str, Any]:
+    return asdict(status) | {"progress": asdict(progress_of(status))}
+
+
 def mirrors(health: Health) -> list[dict[str, Any]]:
-    return [asdict(each) | {"lag": format_duration(each.lag_seconds)} for each in health.mirrors]
+    return [mirror(each) for each in health.mirrors]

@@ -5,8 +5,9 @@ import { get, post } from "./api.js";
 import { keyDialog, keyRows, newKey } from "./keys.js";
 import { folderLink, settingsLink } from "./links.js";
 import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
+import { quotaMeter } from "./settings.js";
 import {
-  button, cells, choice, dialog, field, fill, h, meter, named, prose, size, table, tag, toast,
+  button, cells, choice, dialog, field, fill, h, named, prose, size, table, tag, toast,
 } from "./ui.js";
 
 const RIGHTS = { read: 1, list: 4, write: 2, delete: 8, manage: 16 };
@@ -63,16 +64,17 @@ const ruleFields = () => [
 const ruleOf = ({ folder, rights }) =>
   ({ prefix: folder.trim() && folder.trim().replace(/\/?$/, "/"), rights: Number(rights) });
 
-function bucketRow({ folder, bytes, quota, in_s3 }, rules) {
+function bucketRow(bucket, rules) {
+  const { folder, bytes, quota, in_s3, exists } = bucket;
   const limit = quota === null ? "" : size(quota);
   const edit = () => dialog(["Quota of ", named(folder)],
     field("At most, as in 50 GiB; empty for no limit", { name: "quota", value: limit }),
     "Save", (values) => values.quota !== limit && change("quota", { folder, ...values }));
   return h("tr", {}, cells(
     [h("a", { href: folderLink(folder) }, named(folder)), " ", publicTag(rules, folder),
-      h("p", {}, h("small", {}, h("a", { href: settingsLink(folder) }, "Settings"))),
+      h("p", {}, h("small", {}, exists ? h("a", { href: settingsLink(folder) }, "Settings") : "Does not exist now")),
       !in_s3 && h("div.soft", {}, "S3 does not list this name")],
-    [size(bytes), limit && meter(bytes / (quota || 1), bytes > 0.9 * quota ? "full" : "")],
+    limit ? quotaMeter(bucket) : size(bytes),
     button(limit || "Set a quota", edit, "bare")));
 }
 

@@ -1,15 +1,16 @@
-// The actions on the selected entries of a folder: download, rename, delete and share.
+// The actions on the selected entries of a folder: download, rename and delete.
 
 import { get, post, url } from "./api.js";
-import { bucketOf, isFolder } from "./links.js";
-import { choice, copyable, count, date, dialog, duration, field, h, named, size, sum, toast } from "./ui.js";
+import { bucketOf, isFolder, lastPart, parentOf } from "./links.js";
+import { agree, count, dialog, duration, field, h, named, size, sum, toast } from "./ui.js";
+import { BATCH, Work, changed, filesOf, refusalOf } from "./work.js";
 
 const LOADED = 10000;  // names that are fetched without asking
-const BATCH = 200;  // files in one request
 const LONGEST_ADDRESS = 30000;  // characters; the gateway takes about twice as many
 
-/** Tell the page that is shown that files have changed. */
-export const changed = () => dispatchEvent(new Event("stored"));
+/** The name of the only entry, or their number. */
+export const described = (entries) =>
+  (entries.length > 1 ? count(entries.length, "entry", "entries") : named(lastPart(entries[0].name)));
 
 /**
  * Load up to LOADED entries of a folder. `after` in the result is where more begin. With `deep` they are all names
@@ -25,14 +26,6 @@ export async function list(folder, { after = "", deep = "", moment = "" } = {}) 
   return { entries, after };
 }
 
-export async function inBatches(action, files) {
-  try {
-    for (let at = 0; at < files.length; at += BATCH) await post(action, { files: files.slice(at, at + BATCH) });
-  } finally {
-    changed();
-  }
-}
-
 export function newFolder(parent, then) {
   dialog(parent ? "New folder" : "New bucket", [
     field("Name", { name: "name", required: true, dir: "auto" }),
@@ -43,75 +36,112 @@ export function newFolder(parent, then) {
 /** Download the selection: one file as it is, and anything else as a ZIP. `names` are relative to the folder. */
 export async function download(folder, names, moment = "") {
   const save = (href) => h("a", { href, download: true }).click();
-  if (names.length === 1 && /[^/]$/.test(names[0])) return save(url("file", { name: folder + names[0], moment }));
+  if (names.length === 1 && /[^/]$/.test(names[0])) {
+    const file = { name: folder + names[0], moment };
+    return get("check-download", file).then(() => save(url("file", file)), (error) => {
+      toast([named(names[0]), " cannot be downloaded. ", error.message]);
+      if (error.status === 404) changed();
+    });
+  }
   const query = { folder, names: JSON.stringify(names), moment };
   if (url("zip", query).length > LONGEST_ADDRESS) return toast("Choose fewer entries, or download the whole folder.");
   const found = await get("zip-size", query);
   save(url("zip", query));
-  toast(`Downloading ${count(found.files, "file")}, ${size(found.size)}, as one ZIP`);
+  toast([`Downloading ${count(found.files, "file")}, ${size(found.size)}, as one ZIP`, found.notes &&
+    `. ${count(found.changed, "name is", "names are")} left out or changed: see "${found.notes}" in it.`]);
 }
 
-export function rename(folder, entry) {
-  const value = entry.name.slice(folder.length).replace(/\/$/, "");
+export function rename(entry) {
+  const value = lastPart(entry.name).replace(/\/$/, "");
   const input = field("New name", { name: "name", value, required: true, dir: "auto" });
-  dialog("Rename", input, "Rename", async ({ name }) => {
-    if (name === value) return;
-    const { left } = await post("rename", { source: entry.name, parent: folder, name });
-    if (left) toast(`${count(left, "file")} kept the old name: the new one is taken, too long or over a quota.`);
-    changed();
+  dialog("Rename", input, "Rename", ({ name }) => name === value || giveName(entry.name, name, true));
+}
+
+/** Rename an entry within its folder. Returns false if the user declines the gateway's question. */
+async function giveName(source, name, mayUndo) {
+  const body = { source, parent: parentOf(source), name };
+  let answer = await post("rename", body);
+  if (answer.ask) {
+    if (!(await agree("Rename it?", h("p", {}, answer.ask), "Rename"))) return false;
+    answer = await post("rename", { ...body, confirmed: true });
+  }
+
+  const former = lastPart(source), undo = mayUndo && (() => giveName(answer.name, former, false));
+  if (answer.left) toast(`${count(answer.left, "file")} kept the old name: the new one is taken, too long or over a quota.`);
+  else toast([named(former), " renamed to ", named(lastPart(answer.name))], undo);
+  changed();
+  return true;
+}
+
+/** Find the chosen files, all files in the chosen folders, and what the trash keeps. It is null after a refusal. */
+async function survey(chosen) {
+  const files = chosen.filter((entry) => !isFolder(entry)), work = new Work("Counting the files…", 0);
+  let trash;
+  await work.run(async () => {
+    for (const { name } of chosen.filter(isFolder)) {
+      if (!work.goesOn()) return;
+      const { entries, after } = await list(name, { deep: "yes" });
+      if (after) throw new Error(`${name} has too many files for this page. Use dfs rm -r.`);
+      files.push(...entries.reverse());  // a folder's marker goes last
+      work.advance(entries.length);
+    }
+    trash = await get("retention");
+    if (work.goesOn() && !files.length) throw new Error("It was deleted or moved meanwhile.");
   });
+  if (work.isWhole) return { files, ...trash };
+  toast(["Nothing was deleted. ", work.problem]);
+  changed();
+  return null;
 }
 
 /** Delete the selection: files at once if that can be undone. Otherwise, and for folders, ask the user first. */
-export async function remove(folder, chosen) {
-  const files = chosen.filter((entry) => !isFolder(entry));
-  for (const { name } of chosen.filter(isFolder)) {
-    const { entries, after } = await list(name, { deep: "yes" });
-    if (after) return toast([named(name), " has too many files for this page. Use dfs rm -r."]);
-    files.push(...entries.reverse());  // a folder's marker goes last
-  }
-  const { keep_ms: kept, room, warning } = await get("retention");
+export async function remove(chosen) {
+  const found = await survey(chosen);
+  if (!found) return;
+  const { files, keep_ms: kept, room, warning } = found;
   const doubt = warning || (room !== null && files.length > room &&
     `The trash can take ${count(room, "more file")}. Beyond that it erases the oldest after ten minutes.`);
-  const what = () =>
-    (chosen.length > 1 ? count(chosen.length, "entry", "entries") : named(chosen[0].name.slice(folder.length)));
   const buckets = chosen.map(({ name }) => name).filter((name) => name === bucketOf(name));
-  async function run() {
-    const moments = [];
-    for (const folder of buckets) moments.push({ folder, moment: (await get("moment", { folder, when: "now" })).token });
-    await inBatches("delete", files);
-    for (const folder of buckets) await post("remove-bucket", { folder });
-    toast([what(), " deleted"], kept && (async () => {
-      await inBatches("restore", files);
-      for (const each of moments) await post("restore-bucket", each);
-    }));
-  }
-  if (kept && !doubt && !chosen.some(isFolder)) return run();
   const sizes = files.filter((file) => !isFolder(file)).map((file) => file.size);
-  dialog(["Delete ", what(), "?"], [
+  const isAgreed = (kept && !doubt && !chosen.some(isFolder)) || await agree(["Delete ", described(chosen), "?"], [
     h("p", {}, `${count(sizes.length, "file")}, ${size(sum(sizes))}. `,
       kept ? doubt || `You can restore them under Deleted for ${duration(kept)}.`
         : "The trash is off, so it will not keep them."),
     buckets.length > 0 &&
       h("p.soft", {}, "A bucket's settings are deleted with it. Restoring the bucket brings them back, except public access."),
-  ], "Delete", run);
+  ], "Delete");
+  if (!isAgreed) return;
+
+  const work = new Work("Deleting…", files.length), moments = [];
+  await work.run(async () => {
+    for (const folder of buckets) moments.push({ folder, moment: (await get("moment", { folder, when: "now" })).token });
+    await work.send("delete", files);
+    for (const folder of buckets) await post("remove-bucket", { folder });  // one that still has files stays
+  });
+  work.tell([work.isWhole ? described(chosen) : filesOf(work.done, files), " deleted"],
+    kept && work.done.length && (() => undelete(work.done, moments)));
+}
+
+/**
+ * Restore deleted files. Each bucket gets the settings of its moment with its first files, because the tab may be closed.
+ */
+async function undelete(files, moments) {
+  const work = new Work("Restoring…", files.length);
+  await work.run(async () => {
+    const rest = new Set(files);
+    for (const each of moments) {
+      const isInside = ({ name }) => name.startsWith(each.folder), first = files.filter(isInside).slice(0, BATCH);
+      for (const file of first) rest.delete(file);
+      await work.send("restore", first);
+      if (!work.done.some(isInside)) continue;
+      await post("restore-bucket", each).catch((error) => work.advance(0, refusalOf([{ name: each.folder }], error).failures));
+    }
+    await work.send("restore", [...rest]);
+  });
+  work.tell(work.isWhole && files.every(isFolder) ? "Restored" : `${filesOf(work.done, files)} restored`);
 }
 
 /** A note for an address that others cannot reach. */
 export const onlyHere = (address) => /^(127\.|localhost$|\[::1)/.test(new URL(address).hostname) &&
   h("p.soft", {}, "This address works on this machine only. ",
     "Others need the machine's name or network address in it, and a gateway that listens there.");
-
-export function share(name, title) {
-  const spans = choice("The link expires after", "seconds", [[86400, "1 day"], [3600, "1 hour"], [604800, "7 days"]]);
-  dialog(["Share ", named(title)], spans, "Make link", async ({ seconds }) => {
-    const { link: address, until } = await post("share", { name, seconds: Number(seconds) });
-    const link = new URL(address, location.href).href; // only a path, if the gateway does not know its own URL
-    dialog(["Link to ", named(title)], [
-      copyable(link),
-      h("p", {}, `Whoever has it can download this file until ${date(until)}.`),
-      h("p.soft", {}, "It stops working sooner if the file is deleted or replaced, or your key is revoked."),
-      onlyHere(link),
-    ]);
-  });
-}

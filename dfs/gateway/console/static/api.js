@@ -3,6 +3,9 @@
 /** The session of the signed-in user: name, admin, the token that each change carries, and the gateway's address. */
 export const session = {};
 
+const NOT_KEPT = "The sign-in was accepted, but its cookie did not come back. "
+  + "Allow cookies for this site, then sign in again. A proxy must pass them on.";
+
 export const url = (name, query = {}) => `api/${name}?${new URLSearchParams(query)}`;
 
 export function failure(status, sentence) {
@@ -24,4 +27,12 @@ export async function get(name, query, seconds = 60) {
 export async function post(name, body = {}) {
   const headers = { "X-Dfs-Token": session.token ?? "" };
   return (await request(url(name), { method: "POST", headers, body: JSON.stringify(body) })).json();
+}
+
+/** Sign in, and return the session. It is asked for again, because a browser drops a cookie without a word. */
+export async function signIn(proof) {
+  await post("login", proof);
+  return get("session").catch((error) => {
+    throw error.status === 401 ? failure(401, NOT_KEPT) : error;
+  });
 }

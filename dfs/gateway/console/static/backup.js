@@ -2,8 +2,10 @@
 
 import { get, post } from "./api.js";
 import { followHealth, health } from "./health.js";
-import { bucketTitle, mirrorState } from "./mirrors.js";
-import { button, choice, copyable, dialog, field, fill, form, h, named, option, prose, size, toast, update } from "./ui.js";
+import { bucketTitle, mirrorButtons, mirrorState } from "./mirrors.js";
+import {
+  agree, button, choice, copyable, dialog, field, fill, form, h, named, option, prose, size, toast, update,
+} from "./ui.js";
 
 const KEY_FILE = "backup.key";
 
@@ -16,7 +18,7 @@ export async function backupPage(root, signal) {
     if (!health || signal.aborted) return;
     const { mirrors } = health;
     const hasKey = mirrors.some((each) => each.folder === "*");
-    if (!adding.firstChild || (hadKey && !hasKey)) drawForm();  // without a backup, the form makes a new key
+    if (!adding.firstChild || (hadKey && !hasKey)) drawForm();  // without a backup, the form needs no key
     hadKey = hasKey;
     update(verdict, h("h1", {}, mirrors.length ? "Backup" : "There is no backup yet."),
       h("p", {}, "A backup keeps a copy of all buckets and users in another place, and dfs tests it each week."));
@@ -31,11 +33,6 @@ export async function backupPage(root, signal) {
 
 function row(mirror, buckets) {
   const { name } = mirror;
-  async function remove() {
-    const { ask } = await post("remove-mirror", { name });
-    dialog(["Remove the mirror ", named(name), "?"], h("p", {}, ask), "Remove",
-      () => post("remove-mirror", { name, confirmed: true }));
-  }
   async function copyNow() {
     await post("copy-now", { name });
     toast([named(name), " begins to copy within seconds."]);
@@ -43,11 +40,40 @@ function row(mirror, buckets) {
   const hasWaitingChanges = ["copying", "behind"].includes(mirror.state);
   const canCopyNow = hasWaitingChanges && Boolean(mirror.machine) && !["absent", "writing"].includes(mirror.disk);
   // The key changes with the buttons and with what they act on, so that no button keeps the listener of another.
-  const key = JSON.stringify([name, mirror.left_out, canCopyNow]);
+  const key = JSON.stringify([name, mirror.left_out, canCopyNow, mirror.held_deletes, mirror.target]);
   return h("li", {}, mirrorState(mirror), h("div.row", { "data-key": key },
     canCopyNow && button("Copy now", copyNow, "bare"),
     mirror.folder === "*" && button("Choose buckets", () => chooseBuckets(mirror, buckets), "bare"),
-    button("Remove", remove, "bare")));
+    mirror.is_stored && button("Restore", () => showRestore(name), "bare"),
+    mirror.is_stored && mirror.target.startsWith("s3:") && button("Change keys", () => changeKeys(name), "bare"),
+    mirrorButtons(mirror)));
+}
+
+async function showRestore(name) {
+  const commands = await get("backup-target", { name });
+  dialog(["Restore from ", named(name)], [
+    h("p", {}, "To fetch one folder or file, type this on the server:"), copyable(commands.folder),
+    h("p", {}, "To bring back the files that cannot be read:"), copyable(commands.lost),
+    commands.all && [
+      h("p", {}, `If the server is lost, start a new cluster, and type this in the folder that has ${KEY_FILE}:`),
+      copyable(commands.all),
+    ],
+    h("p", {}, h("a", { href: "manual/doc/backups.md", target: "_blank" }, "Backups in the manual")),
+  ]);
+}
+
+const keyFields = (access_key = "") => [
+  field("Access key", { name: "access_key", value: access_key, required: true }),
+  field("Secret key", { name: "secret_key", type: "password", required: true, autocomplete: "new-password" }),
+];
+
+async function changeKeys(name) {
+  const { access_key } = await get("backup-target", { name });
+  const note = h("p.soft", {}, "The keys of the S3 service are tested first. Nothing is copied again.");
+  dialog(["Keys of the target of ", named(name)], [keyFields(access_key), note], "Save", async (values) => {
+    await post("target-keys", { name, ...values });
+    toast([named(name), " uses the new keys."]);
+  });
 }
 
 function bucketBoxes(buckets, leftOut = []) {
@@ -82,8 +108,7 @@ function addForm(buckets, newName, added) {
   const service = h("fieldset", {},
     field("Bucket at the service", { name: "bucket", required: true, placeholder: "backup" }),
     field("URL of the service (empty for Amazon)", { name: "endpoint_url", placeholder: "https://s3.example.com" }),
-    field("Access key", { name: "access_key", required: true }),
-    field("Secret key", { name: "secret_key", type: "password", required: true, autocomplete: "new-password" }),
+    keyFields(),
     field("Region (optional)", { name: "region" }), noHistory);
   const folder = h("fieldset", {},
     field("Folder on the server", { name: "folder", required: true, placeholder: "/mnt/usb" }),
@@ -92,8 +117,10 @@ function addForm(buckets, newName, added) {
   const encrypt = option({ type: "checkbox", name: "encrypt", checked: true }, "Encrypt the files",
     "Names and sizes stay visible. Without the backup key nothing can be restored.");
   const hasKey = Boolean(newName) || health.mirrors.some((each) => each.folder === "*");
-  const savedKey = hasKey && field("Backup key that you saved for your other backups",
-    { name: "key", type: "password", required: true, autocomplete: "off", placeholder: `The last line of ${KEY_FILE}` });
+  const savedKey = field(`Backup key that you saved${hasKey ? " for your other backups" : " (empty for a new one)"}`,
+    { name: "key", type: "password", required: hasKey, placeholder: `The last line of ${KEY_FILE}` });
+  const takeOver = option({ type: "checkbox", name: "take_over" }, "Write over the copy of another mirror",
+    "Restore from it first. The other mirror ends, and files that this cluster lacks may be deleted at the target.");
   const boxes = bucketBoxes(buckets), outcome = h("div.stack.tight.outcome", { "aria-live": "polite" });
 
   function choose(isFolder) {
@@ -111,22 +138,22 @@ function addForm(buckets, newName, added) {
     const history = service.disabled || !noHistory.control.checked;
     return { ...values, address, encrypt: encrypt.control.checked, history, leave_out: checkedIn(boxes) };
   }
-  /** Test the target, and show the outcome. Resolves to whether it can be used. */
-  async function test(backup) {
+  async function test() {
     fill(outcome, h("p.soft", {}, "Testing the target…"));
     try {
-      fill(outcome, (await post("test-target", backup)).messages.map((text) => h("p", {}, prose(text))));
-      return true;
+      const { warning, messages } = await post("test-target", wanted());
+      fill(outcome, warning && h("p.error", {}, warning), messages.map((text) => h("p", {}, prose(text))));
     } catch (failure) {
-      fill(outcome, h("p.error", {}, prose(failure.message)));
-      return false;
+      fill(outcome, h("p.error", {}, failure.message));
     }
   }
   let made;  // a second try gets the same key, because its file may be saved already
   async function begin() {
     const backup = wanted();
-    if (!(await test(backup))) return;
-    if (hasKey) return addBackup(backup, added);
+    fill(outcome, h("p.soft", {}, "Testing the target…"));
+    const { ask } = await post("check-backup", backup).finally(() => fill(outcome));
+    if (ask && !(await agree("Use this folder?", h("p", {}, ask), "Use it anyway"))) return;
+    if (backup.key.trim()) return addBackup(backup, added);
     made = await post("backup-key", { ...backup, key: made?.key ?? "" });
     offerKey(backup, made, added);
   }
@@ -136,14 +163,15 @@ function addForm(buckets, newName, added) {
     h("fieldset", {}, h("legend", {}, "Where to"), kind("An S3 service", false), kind("A folder, such as a USB disk", true)),
     service, folder, encrypt, savedKey,
     buckets.length > 0 && h("details", {}, h("summary", {}, "Leave buckets out"), boxes),
+    h("details", {}, h("summary", {}, "Take the target over"), takeOver),
     name, outcome,
-  ], "Begin the backup", begin, button("Test the target", () => node.reportValidity() && test(wanted())));
+  ], "Begin the backup", begin, button("Test the target", () => node.reportValidity() && test()));
   return node;
 }
 
 async function addBackup(backup, added) {
-  const { messages } = await post("add-backup", backup);
-  toast(prose(messages.at(-1)));
+  const { message } = await post("add-backup", backup);
+  toast(prose(message));
   added(backup.name.trim());
 }
 

@@ -3,12 +3,12 @@
 import { get, post } from "./api.js";
 import { bucketOf, folderLink, isFolder, parentOf, settingsLink, timeLink } from "./links.js";
 import { Listing } from "./listing.js";
-import { report } from "./past.js";
+import { Restore } from "./past.js";
 import { publicRules, publicTag } from "./public.js";
 import { blank, button, count, date, dialog, duration, field, fill, h, named, size, sum, tag, toast } from "./ui.js";
+import { changed, refusalOf } from "./work.js";
 
 const TYPING = 250;  // milliseconds after the last key until the search is sent
-const SHOWN_FAILURES = 20;
 
 export async function deletedPage(root, signal, path, query) {
   const page = new DeletedPage(query.get("find") ?? "");
@@ -18,7 +18,7 @@ export async function deletedPage(root, signal, path, query) {
   fill(root,
     h("div.row", {}, h("h1.path", {}, "Deleted and replaced files"), page.search),
     h("p.soft", {},
-      keep_ms ? warning || `The trash keeps them for ${duration(keep_ms)}.` : "The trash is off. DFS_TRASH turns it on.",
+      keep_ms ? warning || `The trash keeps them for ${duration(keep_ms)}.` : "The trash is off.",
       " To undo many changes at once, or older ones, open the folder under ", h("a", { href: "#/files/" }, "Files"),
       " and go back in time."),
     page.stopped, page.selection, page.listing.element);
@@ -35,7 +35,7 @@ class DeletedPage {
       { title: "Name", key: "name", cell: (entry) => this.describe(entry) },
       { title: "Size", key: "size", cell: (entry) => size(entry.size) },
       { title: "Deleted", key: "at", cell: (entry) => entry.at && h("span.soft", {}, date(entry.at)) },
-      { title: "Action", cell: (entry) => button("Restore", (event) => this.restore([entry], event.target), "bare") },
+      { title: "Action", cell: (entry) => entry.may_restore && button("Restore", () => restoreOne(entry), "bare") },
     ],
     order: { key: "at", sign: -1 },
     label: (entry) => entry.name,
@@ -90,56 +90,34 @@ class DeletedPage {
   drawSelection(chosen) {
     const { length } = this.listing.entries;
     const total = this.more ? `The newest ${length}. Search to find older ones.` : count(length, "entry", "entries");
-    const restore = button("Restore all chosen", (event) => this.restore(chosen, event.target), "primary");
+    const restore = chosen.some((entry) => entry.may_restore) &&
+      button("Restore all chosen", () => (chosen.length > 1 ? restoreMany(chosen) : restoreOne(chosen[0])), "primary");
     fill(this.selection,
       chosen.length ? [h("b", {}, `${chosen.length} chosen`), restore] : length && h("span.soft", {}, total));
-  }
-
-  async restore(entries, pressed) {
-    pressed.disabled = true;
-    if (entries.length > 1 || isFolder(entries[0])) toast("Restoring…");
-    try {
-      await (entries.length > 1 ? restoreMany(entries) : restoreOne(entries[0], () => this.load()));
-    } finally {
-      pressed.disabled = false;
-      await this.load();
-    }
   }
 }
 
 const restoreFile = ({ name, version }) => post("restore", { files: [{ name, version }] });
-const restoreFolder = ({ name, first, at }) => post("restore-folder", { folder: name, first, last: at });
+const restoreFolder = (work, { name, first, at }) => work.steps("restore-folder", { folder: name, first, last: at });
 
-async function restoreOne(entry, then) {
+async function restoreOne(entry) {
   if (isFolder(entry)) {
     const settings = entry.name === bucketOf(entry.name) &&
       [". ", h("a", { href: settingsLink(entry.name) }, "Check its settings")];
-    const where = [" in ", h("a", { href: folderLink(entry.name) }, named(entry.name)), settings];
-    return report(entry.name, [""], await restoreFolder(entry), where);
+    const work = new Restore(entry.files);
+    await work.run(() => restoreFolder(work, entry));
+    return work.report(entry.name, [""], [" in ", h("a", { href: folderLink(entry.name) }, named(entry.name)), settings]);
   }
-  async function restoreAs({ name }) {
-    await restoreFile({ ...entry, name });
-    toast([named(name), " restored"]);
-  }
-  if (!entry.replaced_by) return restoreAs(entry);
+  if (!entry.replaced_by) return restoreMany([entry]);
   const value = entry.name.replace(/(\.[^./]*)?$/, " (restored)$1");
   dialog("Another file has this name now", [
     field("Restore it as", { name: "name", value, required: true }),
     h("p.soft", {}, "To replace the present file instead, open it under Files and choose from its versions."),
-  ], "Restore", (values) => restoreAs(values).then(then));
-}
-
-/** Restores one row as it is named, and answers as the gateway does for a folder. */
-async function tryToRestore(entry) {
-  try {
-    if (isFolder(entry)) return await restoreFolder(entry);
-    await restoreFile(entry);
-    return { restored: 1, failed: 0, failures: [] };
-  } catch (error) {
-    if (!error.status || error.status === 503) throw error;  // the next one would fail too
-    const taken = error.status === 409 && "Another file has this name now. Restore it alone to choose a name.";
-    return { restored: 0, failed: 1, failures: [{ name: entry.name, reason: taken || error.message }] };
-  }
+  ], "Restore", async ({ name }) => {
+    await restoreFile({ ...entry, name });
+    toast([named(name), " restored"]);
+    changed();
+  });
 }
 
 /**
@@ -147,12 +125,21 @@ async function tryToRestore(entry) {
  * replaced.
  */
 async function restoreMany(entries) {
-  const results = [];
-  for (const entry of entries.toSorted((a, b) => b.at - a.at)) results.push(await tryToRestore(entry));
-  const total = (key) => sum(results.map((result) => result[key]));
-  report("", [], {
-    restored: total("restored"),
-    failed: total("failed"),
-    failures: results.flatMap((result) => result.failures).slice(0, SHOWN_FAILURES),
+  const work = new Restore(sum(entries.map(({ files = 1 }) => files)));
+  async function restoreRow(entry) {
+    if (isFolder(entry)) return restoreFolder(work, entry);
+    await restoreFile(entry);
+    work.restored += 1;
+    work.advance(1);
+  }
+  await work.run(async () => {
+    for (const entry of entries.toSorted((a, b) => b.at - a.at)) {
+      if (!work.goesOn()) return;
+      await restoreRow(entry).catch((error) => {
+        if (error.status === 409) error.message = "Another file has this name now. Restore it alone to choose a name.";
+        work.advance(entry.files ?? 1, refusalOf([entry], error).failures);
+      });
+    }
   });
+  work.report();
 }

@@ -1,8 +1,8 @@
 // The pane of one file: what it is, how it is stored, a preview, and its versions.
 
+import { download } from "./actions.js";
 import { get, request, session, url } from "./api.js";
-import { health } from "./health.js";
-import { parentOf, publicAddress } from "./links.js";
+import { lastPart, parentOf, publicAddress } from "./links.js";
 import { previewRestore } from "./past.js";
 import { isReadable } from "./public.js";
 import { button, copyable, count, date, exactDate, facts, fill, h, named, size, tag } from "./ui.js";
@@ -20,8 +20,8 @@ export function detailsPane(file, { moment, rules, actions, close }) {
   }).catch((error) => fill(shown, problem(error)));
   get("versions", { name: file.name })
     .then((found) => fill(versions, versionList(file.name, found)), (error) => fill(versions, problem(error)));
-  return h("aside.pane.stack", { "aria-label": "The chosen file" },
-    h("div.row", {}, h("h2", {}, named(file.name.slice(parentOf(file.name).length))), button("Close", close, "bare")),
+  return h("aside.pane.stack", { "aria-label": "The chosen file", tabindex: -1 },
+    h("div.row", {}, h("h2", {}, named(lastPart(file.name))), button("Close", close, "bare")),
     h("div.row", {}, actions),
     isReadable(rules, file.name) && h("div.stack.tight", {},
       h("p", {}, tag("public", "public"), " Anyone can download it from"),
@@ -51,7 +51,7 @@ export function lockText({ mode, until, hold }) {
 }
 
 /** One cell for each copy or shard of the chunk that has the fewest. */
-function pieces({ scheme, coded, pieces, live, spare, chunks, where }, isPart) {
+function pieces({ scheme, coded, pieces, live, spare, chunks, where, shares_disks }, isPart) {
   const cells = Array.from({ length: pieces }, (_, index) => h(index < live ? "i" : "i.missing"));
   const margin = spare < 0 ? "Too few are left to read it now."
     : spare ? `Survives the loss of ${count(spare, live < pieces ? "more disk" : "disk")}.` : "Survives no lost disk.";
@@ -59,8 +59,8 @@ function pieces({ scheme, coded, pieces, live, spare, chunks, where }, isPart) {
     h("span.pieces", {}, cells), `${live} of ${pieces}`, coded && ` (${scheme})`,
     where && [chunks > 1 && live < pieces ? ", spread over " : ", on ", named(where)],
     h(live < pieces ? "p.error" : "p.soft", {}, margin),
-    spare > 0 && health?.picture?.shares_disks &&
-      h("p.soft", {}, "But some servers share a disk: see ", h("a", { href: "#/" }, "Safety"), "."),
+    shares_disks && h("p.soft", {}, "Some of them lie on the same disk",
+      session.admin && [": see ", h("a", { href: "#/" }, "Safety")], "."),
     isPart && h("small", {}, `For ${count(chunks, "chunk")} of this file`),
   ];
 }
@@ -77,20 +77,20 @@ async function preview(file, media, moment) {
     : h("pre", { tabindex: 0 }, text);
 }
 
-function versionList(name, { versions, count: total }) {
+function versionList(name, { versions, more, may_restore: mayRestore }) {
   if (!versions.some((each) => each.moment)) return null;
   return [
     h("h3", {}, "Versions"),
-    h("ul.versions", {}, versions.map((each) => versionRow(name, each))),
-    total > versions.length && h("p.soft", {}, `The command dfs versions shows all ${count(total, "version")}.`),
+    h("ul.versions", {}, versions.map((each) => versionRow(name, mayRestore, each))),
+    more && h("p.soft", {}, "The command dfs versions shows the older versions too."),
   ];
 }
 
-function versionRow(name, { at, size: bytes, lock, moment }) {
+function versionRow(name, mayRestore, { at, size: bytes, lock, moment }) {
   const folder = parentOf(name), state = bytes === null ? "deleted" : [size(bytes), lock && ` · ${lockText(lock)}`];
   const actions = moment && [
-    h("a", { href: url("file", { name, moment }), download: true }, "Download"),
-    button("Restore", () => previewRestore(folder, [name.slice(folder.length)], { token: moment, at }), "bare"),
+    button("Download", () => download(folder, [lastPart(name)], moment), "bare"),
+    mayRestore && button("Restore", () => previewRestore(folder, [lastPart(name)], { token: moment, at }), "bare"),
   ];
   return h("li.row", {}, h("div.grow", {}, h("p", {}, exactDate(at)), h("small", {}, state)),
     actions || (bytes !== null && tag("current")));

@@ -1,26 +1,35 @@
 // The page of one folder, as it is now or as it was at a moment.
 
-import { download, list, newFolder, remove, rename, share } from "./actions.js";
+import { download, list, newFolder, remove, rename } from "./actions.js";
 import { get, post } from "./api.js";
 import { detailsPane } from "./details.js";
 import { bucketOf, folderLink, isFolder, parentOf, searchLink, settingsLink, timeLink } from "./links.js";
 import { Listing } from "./listing.js";
+import { move } from "./move.js";
 import { chooseMoment, pastBar, previewRestore, sinceTag, sinceThen } from "./past.js";
 import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
-import { blank, button, count, date, fill, h, named, shortened, size } from "./ui.js";
+import { share } from "./share.js";
+import { $, blank, button, count, date, fill, h, named, openDialogs, shortened, size } from "./ui.js";
 import { dropped, upload } from "./uploads.js";
+
+const COVERED = "covered";  // the state of the browser's history while a file's pane covers the list
+
+/** The text without differences of case, or of how an accent is encoded: macOS stores it as a character. */
+const folded = (text) => text.toLowerCase().normalize();
 
 export async function filesPage(root, signal, path, query) {
   const folder = path && path.replace(/\/?$/, "/"), when = query.get("at");
   const page = when ? new PastFolder(folder, when, await get("moment", { folder, when })) : new PresentFolder(folder);
   await page.load();
   page.attach(root, (kind, listener) => addEventListener(kind, listener, { signal }));
+  if (query.has("chosen")) await page.choose(folder + query.get("chosen"));
 }
 
 /** The base of the pages of the present, the past and a search: the path, the table and the pane of one file. */
 export class Folder {
   token = "";  // of the moment that is shown
   rules = [];  // what is public
+  may = {};  // what the user's rights allow here
   opened = null;  // the name of the file whose details are shown
   search = h("input", {
     type: "search", placeholder: "Find by name", "aria-label": "Find by name", enterkeyhint: "search",
@@ -49,15 +58,24 @@ export class Folder {
   }
 
   async load() {
-    Object.assign(this, await list(this.folder, { moment: this.token }));
+    const { folder, token: moment } = this;
+    Object.assign(this, ...await Promise.all([get("may", { folder }), list(folder, { moment })]));
     this.draw();
   }
 
-  async loadMore(event) {
-    event.target.disabled = true;
-    const { entries, after } = await list(this.folder, { after: this.after, moment: this.token });
+  async loadMore() {
+    const from = this.after, { entries, after } = await list(this.folder, { after: from, moment: this.token });
+    if (from !== this.after) return;  // another call was faster
     Object.assign(this, { entries: this.entries.concat(entries), after });
     this.draw();
+  }
+
+  /** Choose the entry of this name, and show it. */
+  async choose(name) {
+    while (this.after && this.after < name) await this.loadMore();
+    const found = this.entries.filter((entry) => entry.name === name);
+    this.listing.choose(found);
+    this.listing.reveal(found[0]);
   }
 
   /** `on` adds a listener to the window for as long as this page is shown. */
@@ -65,15 +83,46 @@ export class Folder {
     fill(root, h("div.row", {}, h("h1.path", {}, this.path()), this.search, this.mainButtons()),
       this.notes, this.selection, this.split);
     on("keydown", (event) => {
-      const action = !event.target.closest("dialog, [type=search]") && this.keys()[event.key];
+      const key = (event.ctrlKey || event.metaKey ? "Ctrl+" : "") + event.key;
+      const action = !event.repeat && !event.target.closest("[type=search]") && this.keys()[key];
       if (!action) return;
       event.preventDefault();
       action();
     });
+    on("popstate", () => {  // Back closes a pane that covers the list
+      if (!this.opened || this.coveredAt !== location.hash) return;
+      for (const box of openDialogs()) box.close();
+      this.close();
+    });
   }
 
   keys() {
-    return { "/": () => this.search.focus(), Escape: () => this.listing.choose([]) };
+    const changes = this.changes([...this.listing.chosen]);
+    return {
+      "/": () => this.search.focus(),
+      Escape: () => this.close(),
+      F2: changes.Rename,
+      m: changes.Move,
+      Delete: changes.Delete,
+      "Ctrl+z": () => $("toast").querySelector("button")?.click(),
+    };
+  }
+
+  /** What can be done to these entries, by the text of its button. The past cannot be changed. */
+  changes(chosen) {
+    if (this.token || !chosen.length || !this.may.delete) return {};
+    const outermost = this.outermost(chosen);
+    if (!this.may.write) return { Delete: () => remove(outermost) };
+    return {
+      ...(chosen.length === 1 && { Rename: () => rename(chosen[0]) }),
+      ...(chosen.every(({ name }) => name !== bucketOf(name)) && { Move: () => move(parentOf(chosen[0].name), outermost) }),
+      Delete: () => remove(outermost),
+    };
+  }
+
+  /** The chosen entries, without those that lie in a chosen folder. */
+  outermost(chosen) {
+    return chosen;
   }
 
   path() {
@@ -94,27 +143,47 @@ export class Folder {
   }
 
   draw() {
-    const wanted = this.search.value.toLowerCase();
+    const wanted = folded(this.search.value);
     if (this.opened) this.listing.chosen = new Set(this.entries.filter(({ name }) => name === this.opened));
-    this.listing.show(this.entries.filter((entry) => this.base(entry).toLowerCase().includes(wanted)),
+    this.listing.show(this.entries.filter((entry) => folded(this.base(entry)).includes(wanted)),
       wanted ? blank("No such name here.", "Press Enter to search all folders below this one.") : this.empty());
   }
 
   opener(entry, label = this.base(entry)) {
     const name = shortened(label);
     if (isFolder(entry)) return h("a.open", { href: this.link(entry.name) }, name);
-    return h("button.bare.open", { onclick: () => {
-      this.opened = entry.name;
-      this.listing.choose([entry]);
-    } }, name);
+    return h("button.bare.open", { onclick: () => this.open(entry) }, name);
+  }
+
+  open(entry) {
+    this.opened = entry.name;
+    this.listing.choose([entry]);
+    const pane = this.split.lastChild;
+    pane.focus({ preventScroll: true });
+    if (getComputedStyle(pane).position !== "fixed") return;
+    this.coveredAt = location.hash;
+    if (history.state !== COVERED) history.pushState(COVERED, "");
+  }
+
+  /** Choose nothing. If that closes a pane, the focus returns to its file. */
+  close() {
+    const [entry] = this.opened ? this.listing.chosen : [];
+    this.listing.choose([]);
+    this.listing.reveal(entry);
   }
 
   drawSelection(chosen) {
     if (chosen.length !== 1 || chosen[0].name !== this.opened) this.opened = null;
-    const save = () => download(this.folder, this.namesOf(chosen), this.token), close = () => this.listing.choose([]);
-    const actions = chosen.length > 0 && [button("Download", save, this.opened ? "primary" : ""), this.actions(chosen)];
+    const save = () => download(this.folder, this.namesOf(chosen), this.token), close = () => this.close();
+    const actions = chosen.length > 0 && [
+      button("Download", save, this.opened ? "primary" : ""),
+      this.actions(chosen),
+      Object.entries(this.changes(chosen)).map(([text, change]) => button(text, change)),
+    ];
     fill(this.selection, actions && !this.opened ? [h("b", {}, `${chosen.length} chosen`), actions] : this.summary());
-    this.split.children[1]?.remove();
+    const pane = this.split.children[1];
+    pane?.remove();
+    if (pane && !this.opened && history.state === COVERED) history.back();
     if (!this.opened) return;
     this.split.append(detailsPane(chosen[0], { moment: this.token, rules: this.rules, actions, close }));
   }
@@ -126,12 +195,14 @@ export class Folder {
 
   summary() {
     const parent = parentOf(this.folder), all = () => download(parent, [this.folder.slice(parent.length)], this.token);
+    const shown = this.listing.entries, these = () => download(this.folder, this.namesOf(shown), this.token);
+    const saver = this.search.value ? button("Download these", these, "bare")
+      : this.folder && button("Download as ZIP", all, "bare");
     return [
-      h("span.soft", {}, count(this.listing.entries.length, "entry", "entries"), this.after && " so far"),
+      h("span.soft", {}, count(shown.length, "entry", "entries"), this.after && " so far"),
       this.search.value.trim() && button("Search all folders below", () => this.searchBelow(), "bare"),
-      this.after && button("Load more", (event) => this.loadMore(event), "bare"),
-      h("div.row.tools", {},
-        this.folder && this.entries.length && button("Download as ZIP", all, "bare"), this.tools()),
+      this.after && button("Load more", () => this.loadMore(), "bare"),
+      h("div.row.tools", {}, shown.length && saver, this.tools()),
     ];
   }
 }
@@ -139,13 +210,15 @@ export class Folder {
 class PresentFolder extends Folder {
   link = (folder) => folderLink(folder);
   mark = (entry) => publicTag(this.rules, entry.name);
-  empty = () => blank("Nothing is here yet.", "Drop files or folders anywhere on this page, or press Upload.");
+  empty = () =>
+    blank("Nothing is here yet.", this.may.write && "Drop files or folders anywhere on this page, or press Upload.");
   reload = () => this.load();
 
   async load() {
     this.rules = await publicRules();
     await super.load();
-    fill(this.notes, this.folder && publicLines(this.rules, this.folder, this.reload));
+    fill(this.notes, this.folder && publicLines(this.rules, this.folder, this.may.publish && this.reload),
+      this.quota && h("p.soft", {}, `The bucket uses ${size(this.quota.used)} of its quota of ${size(this.quota.limit)}.`));
   }
 
   attach(root, on) {
@@ -155,28 +228,25 @@ class PresentFolder extends Folder {
     on("dragleave", () => root.classList.remove("dragging"));
     on("drop", async (event) => {
       root.classList.remove("dragging");
-      this.store(await dropped(event.dataTransfer));
+      this.store(await dropped(event.dataTransfer), "dropped");
     });
   }
 
-  keys() {
-    const chosen = [...this.listing.chosen];
-    return { ...super.keys(), Delete: chosen.length && (() => remove(this.folder, chosen)) };
-  }
-
-  store(files) {
-    upload(this.folder, files, new Set(this.entries.map((entry) => entry.name)));
+  store(files, way) {
+    upload(this.folder, files, new Set(this.entries.map((entry) => entry.name)), way);
   }
 
   mainButtons() {
     const onchange = ({ target }) => {
-      this.store([...target.files].map((file) => [file.webkitRelativePath || file.name, file]));
+      // The path has a / where the name has a backslash.
+      const pathOf = (file) => file.webkitRelativePath.slice(0, -file.name.length) + file.name;
+      this.store([...target.files].map((file) => [pathOf(file), file]), "chosen");
       target.value = "";
     };
     const chooser = h("input", { type: "file", multiple: true, hidden: true, onchange });
     const folderChooser = h("input", { type: "file", webkitdirectory: true, hidden: true, onchange });
     const create = () => newFolder(this.folder, (made) => (location.hash = folderLink(made)));
-    return [
+    return this.may.write && [
       chooser,
       folderChooser,
       button(this.folder ? "New folder" : "New bucket", create),
@@ -187,26 +257,22 @@ class PresentFolder extends Folder {
 
   publisher(folder, kind) {
     const isPublic = this.rules.some(({ prefix }) => folder.startsWith(prefix));
-    return !isPublic && button("Make public", () => makePublic(folder, this.reload), kind);
+    return !isPublic && this.may.publish && button("Make public", () => makePublic(folder, this.reload), kind);
   }
 
   tools() {
     return [
       button("Go back in time", () => chooseMoment(this.folder), "bare"),
       this.folder && this.publisher(this.folder, "bare"),
-      this.folder && h("a", { href: settingsLink(bucketOf(this.folder)) }, "Bucket settings"),
+      this.may.settings && h("a", { href: settingsLink(bucketOf(this.folder)) }, "Bucket settings"),
     ];
   }
 
   actions(chosen) {
     const [first] = chosen;
-    return [
-      chosen.length === 1 && [
-        isFolder(first) ? this.publisher(first.name) : button("Share", () => share(first.name, this.base(first))),
-        button("Rename", () => rename(this.folder, first)),
-      ],
-      button("Delete", () => remove(this.folder, chosen)),
-    ];
+    if (chosen.length > 1) return null;
+    if (isFolder(first)) return this.publisher(first.name);
+    return this.may.read && button("Share", () => share(first.name, this.base(first)));
   }
 }
 
@@ -239,10 +305,10 @@ class PastFolder extends Folder {
 
   mainButtons() {
     const restore = () => previewRestore(this.folder, [""], this.moment);
-    return button(this.folder ? "Restore this folder" : "Restore everything", restore, "primary");
+    return this.may.write && button(this.folder ? "Restore this folder" : "Restore everything", restore, "primary");
   }
 
   actions(chosen) {
-    return button("Restore", () => previewRestore(this.folder, this.namesOf(chosen), this.moment));
+    return this.may.write && button("Restore", () => previewRestore(this.folder, this.namesOf(chosen), this.moment));
   }
 }

@@ -10,6 +10,7 @@ export class Listing {
   element = h("div.stack");
   entries = [];
   chosen = new Set();
+  #focused;  // the row and the column that had the focus last
   #end = new IntersectionObserver((seen) => seen.some((each) => each.isIntersecting) && this.#drawMore());
 
   /**
@@ -19,6 +20,10 @@ export class Listing {
   constructor({ kind, columns, order, label, onchoose, rank = () => 0 }) {
     Object.assign(this, { kind, columns, order, label, onchoose, rank });
     this.element.addEventListener("keydown", (event) => this.#press(event));
+    this.element.addEventListener("focusin", ({ target }) => {
+      const cell = target.closest("td, th");
+      this.#focused = cell && [cell.parentNode.rowIndex, cell.cellIndex];
+    });
   }
 
   /** Show these entries, or `empty` if there are none. Those that were chosen stay chosen. */
@@ -35,6 +40,14 @@ export class Listing {
     fill(this.element, entries.length ? drawn : empty);
     this.#drawMore();
     this.choose(this.entries.filter((entry) => chosen.has(identity(entry))));
+    if (this.#focused && document.activeElement === document.body) this.#refocus(drawn, ...this.#focused);
+  }
+
+  /** Drawing anew drops the focus. Give it back to the same place, so that the keyboard goes on from there. */
+  #refocus(drawn, row, column) {
+    const last = Math.min(row, this.entries.length);  // the head is row 0
+    while (drawn.rows.length <= last) this.#drawMore();
+    drawn.rows[last].cells[column].querySelector("input, a, button")?.focus({ preventScroll: true });
   }
 
   choose(entries) {
@@ -44,6 +57,13 @@ export class Listing {
       row.querySelector("input").checked = row.classList.toggle("chosen", this.chosen.has(this.entries[index]));
     });
     this.onchoose([...this.chosen]);
+  }
+
+  /** Bring an entry's row into view, and give it the focus. */
+  reveal(entry) {
+    const index = this.entries.indexOf(entry);
+    while (this.rows.children.length <= index) this.#drawMore();
+    this.rows.children[index]?.querySelector("a, button").focus();
   }
 
   #head({ title, key }) {

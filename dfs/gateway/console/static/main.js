@@ -1,7 +1,7 @@
 // Signing in, and which page is shown.
 
 import { accessPage } from "./access.js";
-import { get, post, session } from "./api.js";
+import { get, session, signIn } from "./api.js";
 import { backupPage } from "./backup.js";
 import { deletedPage } from "./deleted.js";
 import { disksPage } from "./disks.js";
@@ -10,11 +10,12 @@ import { growthPage } from "./growth.js";
 import { watchHealth } from "./health.js";
 import { helpPage } from "./help.js";
 import { keysPage } from "./keys.js";
+import { folderLink } from "./links.js";
 import { notificationsPage } from "./notifications.js";
 import { safetyPage } from "./safety.js";
 import { searchPage } from "./search.js";
 import { settingsPage } from "./settings.js";
-import { signInPage } from "./signin.js";
+import { signInPage, signOut } from "./signin.js";
 import { logo } from "./signs.js";
 import { providerAnswer } from "./sso.js";
 import { $, blank, button, fill, h, toast } from "./ui.js";
@@ -33,7 +34,7 @@ const PAGES = new Map([
   ["help", ["Help", helpPage, "help"]],  // its link is in the footer
   ["notifications", ["Notifications", notificationsPage]],
 ]);
-const FOR_ADMINS = ["backup", "access", "notifications"];
+const FOR_ADMINS = ["", "disks", "growth", "backup", "access", "notifications"];
 let leaving = new AbortController();
 
 /**
@@ -45,18 +46,19 @@ async function route() {
   if (!session.name) return;
   const [address, query] = location.hash.split("?"), [, wanted, ...rest] = address.split("/");
   const known = PAGES.has(wanted) ? wanted : "", [title, page, current = known] = PAGES.get(known);
+  const mayOpen = (key) => session.admin || !FOR_ADMINS.includes(key);
+  if (!mayOpen(known)) return location.replace(folderLink(session.home));
   const root = h("div.stack");
   leaving.abort();
   leaving = new AbortController();
   document.title = `${title} · dfs`;
-  const mayOpen = (key) => session.admin || !FOR_ADMINS.includes(key);
   fill($("pages"), [...PAGES].map(([key, [text, , within]]) => !within && mayOpen(key) &&
     h("a", { href: `#/${key}`, "aria-current": key === current && "page" }, text)));
   fill($("main"), fill(root, h("h1", {}, "Asking the cluster…")));
   try {
     await page(root, leaving.signal, decodeURIComponent(rest.join("/")), new URLSearchParams(query));
   } catch (error) {
-    const away = error.status === 503 && h("a", { href: "#/" }, "See what to do");
+    const away = error.status === 503 && session.admin && h("a", { href: "#/" }, "See what to do");
     fill(root, h("h1.unseen", {}, title), blank("This page cannot be shown.", error.message, " ", away));
   }
 }
@@ -69,7 +71,7 @@ function enter(answer) {
   Object.assign(session, answer);
   session.endpoint ||= location.origin; // behind a proxy the gateway may not know it
   fill($("user"), session.name, " · ", button("Keys", () => location.assign("#/keys"), "bare"), " · ",
-    button("Sign out", () => post("logout").then(() => location.reload()), "bare"));
+    button("Sign out", signOut, "bare"));
   fill($("footer"), `dfs ${session.version} · `, h("a", { href: "#/help" }, "Help"), " · ", manualLink());
   watchHealth();
   route();
@@ -91,5 +93,7 @@ for (const kind of ["dragover", "drop"]) addEventListener(kind, (event) => event
 
 const ticket = location.hash.match(/^#login=(.*)/)?.[1], proof = ticket ? { ticket } : providerAnswer();
 if (proof) history.replaceState(null, "", "#/");
-(proof ? post("login", proof) : get("session"))
+// A link that was used already leads a browser that is signed in to the console.
+const orSession = (error) => (ticket ? get("session").catch(() => Promise.reject(error)) : Promise.reject(error));
+(proof ? signIn(proof).catch(orSession) : get("session"))
   .then(enter, (error) => askToSignIn((proof || error.status !== 401) && error.message));

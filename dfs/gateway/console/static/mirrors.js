@@ -1,7 +1,8 @@
-// The state of one mirror, as the Safety page and the Backup page show it.
+// The state of one mirror, as Safety, Backup and the settings of a bucket show it.
 
 import { health } from "./health.js";
-import { count, date, h, named } from "./ui.js";
+import { postAgreed } from "./public.js";
+import { button, count, date, h, named, printable, prose, toast } from "./ui.js";
 
 const DISKS = {
   absent: "The disk is not plugged in.",
@@ -12,25 +13,38 @@ const DISKS = {
 export const bucketTitle = (folder) => (folder ? named(folder) : "Files outside buckets");
 
 export function mirrorState(mirror) {
-  const { name, folder, target, state, lag, problem, refused, held_deletes, keeps_past, left_out, disk } = mirror;
-  const current = problem && disk !== "absent" ? "failing" : "up to date"; // the target may be gone, with all its files
-  const progress = { current, "first round": `in its first round for ${lag}` }[state] ?? `${lag} behind`;
+  const { name, folder, target, progress, problem, refused, held_deletes, keeps_past, left_out, disk } = mirror;
+  const copied = (mirror.state !== "current" || disk === "absent") && mirror.copied_up_to_ms;
   const trouble = [
     problem,
     mirror.test_problem && `${mirror.test_problem[0].toUpperCase()}${mirror.test_problem.slice(1)}.`,
     refused > 0 && `${count(refused, "file")} could not be copied or deleted.`,
-    held_deletes > 0 && `${count(held_deletes, "delete")} held back.`,
+    held_deletes > 0 && `${count(held_deletes, "delete")} held back, because most of a bucket is gone, or a damaged file.`,
   ];
   return [
-    h("p", {}, h("b", {}, named(name)), " ", h(state === "behind" ? "span.error" : "span", {}, `is ${progress}`)),
+    h("p", {}, h("b", {}, named(name)), " ", h(progress.is_alarming ? "span.error" : "span", {}, `is ${progress.text}`)),
     h("p.soft", {}, folder === "*" ? "Everything" : named(folder),
       target ? [" to ", named(target)] : " has not been copied yet", mirror.is_encrypted && ", encrypted"),
-    disk && !health.stale && h("p", {}, DISKS[disk],
-      disk === "absent" && mirror.copied_up_to_ms && ` It was last updated on ${date(mirror.copied_up_to_ms)}.`),
+    disk && !health?.stale && h("p", {}, DISKS[disk]),
+    copied && h("p.soft", {}, `It has every change made before ${date(copied)}.`),
     left_out.length > 0 && h("p.soft", {}, "Left out: ", left_out.map((each, at) => [at > 0 && ", ", bucketTitle(each)])),
-    mirror.shares_disk && h("p.error", {}, "This is no backup, because the folder is on a disk of the cluster."),
+    mirror.shares_disk && h("p.error", {}, "The folder is on a disk of the cluster, so both are lost together."),
     keeps_past === false && h("p.soft", {}, "The target keeps no history."),
     target && h("p.soft", {}, mirror.tested_ms ? `Last tested on ${date(mirror.tested_ms)}.` : "Not tested yet."),
-    trouble.filter(Boolean).map((sentence) => h("p.error", {}, named(sentence))),
+    trouble.filter(Boolean).map((sentence) => h("p.error", {}, prose(printable(sentence)))),
   ];
+}
+
+/** An admin's buttons for any mirror. `then` is called after a change. */
+export function mirrorButtons({ name, held_deletes }, then = () => {}) {
+  async function confirm() {
+    const body = { name, count: held_deletes }, title = "Delete at the target too?";
+    if (!(await postAgreed("confirm-deletes", body, title, "Delete there too"))) return;
+    toast([named(name), " carries out the deletes in its next round."]);
+    await then();
+  }
+  async function remove() {
+    if (await postAgreed("remove-mirror", { name }, ["Remove the mirror ", named(name), "?"], "Remove")) await then();
+  }
+  return [held_deletes > 0 && button("Delete there too", confirm, "bare"), button("Remove", remove, "bare")];
 }

@@ -1,10 +1,10 @@
 // Going back in time: choosing a moment, what differs from now, and restoring after a preview.
 
-import { changed } from "./actions.js";
 import { get, post } from "./api.js";
 import { folderLink, timeLink } from "./links.js";
 import { publicLines, publicRules } from "./public.js";
-import { button, count, dialog, exactDate, field, h, named, option, shortened, sum, tag, toast } from "./ui.js";
+import { button, count, dialog, exactDate, field, h, named, option, shortened, sum, tag } from "./ui.js";
+import { Work } from "./work.js";
 
 const SNAPSHOTS = 8;  // that are offered; the settings list all
 const STEPS = { deleted: "comes back", replaced: "gets its old content", properties: "gets its old metadata" };
@@ -78,11 +78,15 @@ export async function previewRestore(folder, names, moment) {
     return dialog(title, [preview, h("p.error", {}, "You may not write here. Ask an admin to restore it.")]);
   }
   dialog(title, [preview, publicLines(rules, folder + (only ?? "")), choices(found, moment)], "Restore",
-    async (values) => {
-      report(folder, names, await post("undo", { ...request, seen: found.seen, delete: "delete" in values }));
-      changed();
-      location.hash = folderLink(folder);
-    });
+    (values) => void restore("delete" in values));
+
+  async function restore(deletes) {
+    const { added = 0 } = found.files, page = location.hash;
+    const work = new Restore(sum(Object.values(found.files)) - (deletes ? 0 : added));
+    await work.run(() => work.steps("undo", { ...request, seen: found.seen, delete: deletes }));
+    if (location.hash === page && /[?&]at=/.test(page)) location.hash = folderLink(folder);  // back to now
+    work.report(folder, names);
+  }
 }
 
 /** The first names that differ, each with what a restore does to it. */
@@ -104,18 +108,40 @@ function choices({ files, has_trash }, moment) {
   ];
 }
 
-/** Tell what a restore has done, and offer to take it back. `where` ends the sentence. */
-export function report(folder, names, { restored, deleted, spared, failed, failures, back }, where) {
-  const said = [restored && `${count(restored, "file")} restored`, deleted && `${count(deleted, "file")} deleted`];
-  const done = said.filter(Boolean).join(", ") || (back ? "Done" : "Nothing was changed");
-  toast([done, where], back && (async () => {
-    report(folder, names, await post("undo", { folder, names, ...back }));
-    changed();
-  }));
-  if (!failed) return;
-  dialog(`${count(failed, "file")} could not be restored`, [
-    h("ul.stack.tight", {}, failures.map(({ name, reason }) => h("li", {}, named(name), h("p.error", {}, reason)))),
-    failed > failures.length && h("p.soft", {}, `And ${count(failed - failures.length, "other")}.`),
-    spared && h("p", {}, "Because of this, the files that were added since were not deleted."),
-  ]);
+/** A restore of about `total` files, which the gateway makes in steps. */
+export class Restore extends Work {
+  restored = 0;
+  deleted = 0;
+
+  constructor(total) {
+    super("Restoring…", total);
+  }
+
+  /** Post the request again and again, with what each answer says about the next step. */
+  async steps(route, request) {
+    let next = {};
+    while (next && this.goesOn()) {
+      const step = await post(route, { ...request, ...next });
+      this.restored += step.restored;
+      this.deleted += step.deleted;
+      this.spared = step.spared;
+      if (step.back) this.back = { ...step.back, moment: (this.back ?? step.back).moment };
+      this.advance(step.restored + step.deleted + step.failed, step.failures, step.failed);
+      next = step.next;
+    }
+  }
+
+  /** Tell what it has done. With the `names` of a folder it offers to take that back. `where` ends the sentence. */
+  report(folder, names, where) {
+    const { restored, deleted, back } = this;
+    const said = [restored && `${count(restored, "file")} restored`, deleted && `${count(deleted, "file")} deleted`];
+    async function undo() {
+      const work = new Restore(restored + deleted);
+      await work.run(() => work.steps("undo", { folder, names, ...back }));
+      work.report(folder, names);
+    }
+    this.tell([said.filter(Boolean).join(", ") || (back ? "Done" : "Nothing was changed"), back && where],
+      names && back && undo,
+      this.spared && h("p", {}, "Because of this, the files that were added since were not deleted."));
+  }
 }

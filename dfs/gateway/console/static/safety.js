@@ -1,6 +1,5 @@
-// The first page: one sentence, one picture, and what to do. The words come from dfs.health.
+// An admin's first page: one sentence, one picture, and what to do. The words come from dfs.health.
 
-import { session } from "./api.js";
 import { followHealth, health } from "./health.js";
 import { lines } from "./lines.js";
 import { settingsLink } from "./links.js";
@@ -17,7 +16,7 @@ export function safetyPage(root, signal) {
   function draw() {
     if (!health || signal.aborted) return;
     document.title = health.verdict.headline;
-    whatIf.follow(health.picture?.machines ?? [], session.admin && !health.stale);
+    whatIf.follow(health.picture?.machines ?? [], !health.stale);
     update(root, page(health, whatIf));
     if (health.picture) drawArcs(root, health.stale || whatIf.answer ? [] : health.picture.routes);
   }
@@ -67,7 +66,7 @@ const MAX_NAMED = 8;
 
 /** The largest buckets that have no finished backup. Each links to its settings, where it can be marked. */
 function noBackup({ buckets, more }, mirrors) {
-  const canAddMirror = session.admin && !mirrors.some((each) => each.folder === "*");
+  const canAddMirror = !mirrors.some((each) => each.folder === "*");
   const largest = [...buckets].sort((one, other) => other.bytes - one.bytes);
   const others = largest.slice(MAX_NAMED), over = more ? "over " : "";
   const title = (folder) => (folder ? h("a", { href: settingsLink(folder) }, named(folder)) : "Files outside buckets");

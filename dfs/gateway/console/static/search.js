@@ -1,11 +1,11 @@
 // The page of a search for a part of a name, in a folder and all below it. It asks piece by piece, and can be stopped.
 
-import { share } from "./actions.js";
 import { get } from "./api.js";
 import { Folder } from "./files.js";
-import { bucketOf, folderLink, isFolder, parentOf, searchLink } from "./links.js";
+import { bucketOf, entryLink, folderLink, isFolder, lastPart, parentOf, searchLink } from "./links.js";
 import { previewRestore } from "./past.js";
 import { publicRules, publicTag } from "./public.js";
+import { share } from "./share.js";
 import { blank, button, count, date, fill, h, named, number, shortened } from "./ui.js";
 
 const PAUSE_AFTER = 1000;  // matches that are fetched without asking
@@ -15,12 +15,11 @@ export async function searchPage(root, signal, path, query) {
   const folder = path && path.replace(/\/?$/, "/"), when = query.get("at");
   const moment = when && await get("moment", { folder, when });
   const page = new Search(folder, query.get("text") ?? "", when, moment, signal);
+  page.may = (await get("may", { folder, deep: "yes" })).may;
   if (!moment) page.rules = await publicRules();
   page.attach(root, (kind, listener) => addEventListener(kind, listener, { signal }));
   page.run();
 }
-
-const lastPart = (entry) => entry.name.slice(parentOf(entry.name).length);
 
 class Search extends Folder {
   entries = [];
@@ -44,6 +43,7 @@ class Search extends Folder {
 
   attach(root, on) {
     super.attach(root, on);
+    if (!this.moment) on("stored", () => this.restart());
     const bucket = bucketOf(this.folder);
     fill(this.notes,
       h("p", {}, "Names with “", named(this.text), "” in ",
@@ -75,6 +75,12 @@ class Search extends Folder {
       fill(this.problem, error.message);
       this.report("stopped");
     }
+  }
+
+  restart() {
+    this.running.abort();
+    Object.assign(this, { entries: [], after: "", searched: 0 });
+    this.run();
   }
 
   take({ entries, searched, after }) {
@@ -115,20 +121,25 @@ class Search extends Folder {
 
   opener(entry) {
     const parent = parentOf(entry.name);
-    return h("div.found", {}, h("div.entry", {}, super.opener(entry, lastPart(entry))),
-      h("small", {}, h("a", { href: this.link(parent) }, parent ? shortened(parent) : "Files")));
+    return h("div.found", {}, h("div.entry", {}, super.opener(entry, lastPart(entry.name))),
+      h("small", {}, h("a", { href: entryLink(entry.name, this.when) }, parent ? shortened(parent) : "Files")));
   }
 
-  /** The selected names, without those that lie in a selected folder. */
-  namesOf(chosen) {
+  outermost(chosen) {
     const folders = chosen.filter(isFolder);
     const isWithin = (entry) => folders.some((each) => each !== entry && entry.name.startsWith(each.name));
-    return chosen.filter((entry) => !isWithin(entry)).map(this.base);
+    return chosen.filter((entry) => !isWithin(entry));
+  }
+
+  namesOf(chosen) {
+    return this.outermost(chosen).map(this.base);
   }
 
   actions(chosen) {
     const [first] = chosen;
-    if (this.moment) return button("Restore", () => previewRestore(this.folder, this.namesOf(chosen), this.moment));
-    return chosen.length === 1 && !isFolder(first) && button("Share", () => share(first.name, lastPart(first)));
+    const restore = () => previewRestore(this.folder, this.namesOf(chosen), this.moment);
+    if (this.moment) return this.may.write && button("Restore", restore);
+    return this.may.read && chosen.length === 1 && !isFolder(first) &&
+      button("Share", () => share(first.name, lastPart(first.name)));
   }
 }

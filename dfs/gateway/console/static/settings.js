@@ -3,6 +3,7 @@
 import { get } from "./api.js";
 import { lockText } from "./details.js";
 import { folderLink } from "./links.js";
+import { mirrorButtons, mirrorState } from "./mirrors.js";
 import { makePublic, postAgreed, publicLines } from "./public.js";
 import {
   UNITS, button, copyable, count, dialog, duration, exactDate, field, fill, h, meter, named, number, option, size,
@@ -10,6 +11,7 @@ import {
 } from "./ui.js";
 
 const SECTIONS = [access, cors, redundancy, history, snapshots, versioning, locks, quota, expiry, events, mirrors];
+const AFTER_DELETION = [history, snapshots];
 const WHO = {
   admin: "Ask an admin to change this.",
   manage: "Ask an admin to change this, or for the right manage.",
@@ -24,8 +26,9 @@ export async function settingsPage(root, signal, path) {
     fill(root, h("div.stack.settings", {},
       h("h1.path", {}, h("a", { href: folderLink("") }, "Files"), " / ",
         h("a", { href: folderLink(folder) }, named(folder.slice(0, -1))), " / Settings"),
-      usage && h("p.soft", {}, `This bucket holds ${size(usage.bytes)}.`),
-      h("div", {}, SECTIONS.map((describe) => section(describe(bucket), bucket.may)))));
+      bucket.exists ? usage && h("p.soft", {}, `This bucket holds ${size(usage.bytes)}.`)
+        : h("p", {}, "This bucket does not exist now. Only its history and its snapshots are kept."),
+      h("div", {}, (bucket.exists ? SECTIONS : AFTER_DELETION).map((describe) => section(describe(bucket), bucket.may)))));
   }
   await reload();
 }
@@ -178,7 +181,10 @@ function snapshots(bucket) {
   const schedules = bucket.schedules.map(({ every_ms, count: kept, after_rounds }) => h("p.row", {},
     `One every ${period(every_ms)}; the last ${number(kept)} are kept.`,
     after_rounds && " Each waits for the mirror to finish a round.",
-    bucket.may.admin && button("Remove", () => end(every_ms), "bare")));
+    bucket.may.admin && [
+      button("Change", () => editSchedule(bucket, { every_ms, count: kept }), "bare"),
+      button("Remove", () => end(every_ms), "bare"),
+    ]));
   return {
     title: "Snapshots", right: "admin",
     content: [
@@ -189,7 +195,10 @@ function snapshots(bucket) {
         : [!schedules.length && !usual && value("None."),
           note("A snapshot keeps one moment of the bucket. It copies nothing.")],
     ],
-    actions: [button("Take one", () => takeSnapshot(bucket)), button("Schedule", () => addSchedule(bucket))],
+    actions: bucket.exists && [
+      button("Take one", () => takeSnapshot(bucket)),
+      button("Schedule", () => editSchedule(bucket, bucket.schedules[0])),
+    ],
   };
 }
 
@@ -208,13 +217,15 @@ function takeSnapshot(bucket) {
     (values) => change(bucket, "snapshot", values));
 }
 
-function addSchedule(bucket) {
+function editSchedule(bucket, schedule = { every_ms: 86400000, count: 30 }) {
   dialog("Take snapshots regularly", [
-    ageField("One every", "every", 86400000, true),
-    field("Keep the last", { type: "number", name: "count", min: 1, value: 30, required: true }),
+    ageField("One every", "every", schedule.every_ms, true),
+    field("Keep the last", { type: "number", name: "count", min: 1, value: schedule.count, required: true }),
+    bucket.schedules.length > 0 && note("Another period adds a schedule. The present ones stay."),
     forAllBuckets(bucket.inherits.schedules && bucket.schedules.length > 0,
       "dfs snapshot schedule / --every 1d --count 30"),
-  ], "Save", (values) => change(bucket, "schedule", { every: ageOf(values, "every"), count: Number(values.count) }));
+  ], "Save", (values) => change(bucket, "schedule", { every: ageOf(values, "every"), count: Number(values.count) },
+    "Keep fewer snapshots?", "Keep fewer"));
 }
 
 function versioning(bucket) {
@@ -263,17 +274,22 @@ function chooseLock(bucket) {
     change(bucket, "locking", { mode: values.mode, length: ageOf(values, "length") }, "This cannot be undone", "Lock"));
 }
 
+/** How much of its quota a bucket has used. */
+export function quotaMeter({ bytes, counted, quota: limit }) {
+  return h("div", {}, `${size(counted)} of ${size(limit)} used`,
+    meter(counted / (limit || 1), counted > 0.9 * limit ? "full" : ""),
+    counted > bytes && h("small", {}, `Older versions take ${size(counted - bytes)} of that.`));
+}
+
 function quota(bucket) {
   const { usage } = bucket, limit = usage?.quota == null ? "" : size(usage.quota);
-  const used = usage && usage.bytes + bucket.past.version_bytes;
   const edit = () => dialog("Quota",
     field("At most, as in 50 GiB; empty for no limit", { name: "quota", value: limit }),
     "Save", (values) => values.quota === limit || change(bucket, "quota", values));
   return {
     title: "Quota", right: "admin",
     content: !usage ? note("Only those who may list the whole bucket see it.") : !limit ? value("No limit.")
-      : h("div", {}, `${size(used)} of ${limit} used`,
-        meter(used / (usage.quota || 1), used > 0.9 * usage.quota ? "full" : "")),
+      : quotaMeter(usage),
     actions: button("Change", edit),
   };
 }
@@ -325,7 +341,7 @@ function editExpiry(bucket, rule) {
     const { tags, larger_than, smaller_than } = values;
     const body = { prefix, rule: rule?.name ?? "", ...ages, tags, larger_than, smaller_than };
     if (!body.after && !body.versions_after) throw new Error("Enter an age above 0.");
-    return change(bucket, "expiry", body, "Delete old files now?", "Delete them");
+    return change(bucket, "expiry", body, "Apply the rule?", "Apply it");
   });
 }
 
@@ -361,9 +377,10 @@ function mirrors(bucket) {
   return {
     title: "Mirror", right: "admin",
     content: [
-      bucket.mirrors.length ? bucket.mirrors.map((mirror) => mirrorLines(bucket, mirror))
-        : [value("None."), note("A mirror keeps a copy at another site: in a second cluster, or at any S3 service.")],
+      h(bucket.backup.is_alarming && !bucket.exempt ? "p.error" : "p", {}, bucket.backup.text),
       bucket.exempt && note("This bucket is marked as needing no backup."),
+      bucket.mirrors.map((mirror) => mirrorLines(bucket, mirror)),
+      bucket.may.admin && value(h("a", { href: "#/backup" }, "Backups of all buckets")),
     ],
     actions: [
       button("Add a mirror", add),
@@ -374,28 +391,11 @@ function mirrors(bucket) {
 }
 
 function mirrorLines(bucket, mirror) {
-  const { name, target, problem, refused, held_deletes } = mirror;
-  if (mirror.folder === "*") return value("The mirror ", named(name), " covers all buckets. Safety shows how far it is.");
-  const act = (text, route, title) => bucket.may.admin &&
-    button(text, () => change(bucket, route, { name, count: held_deletes }, title, text), "bare");
-  return h("div.stack.tight", {},
-    h("p.row", {}, h("span", {}, named(name), target && [" to ", named(target)]),
-      act("Remove", "remove-mirror", ["Remove the mirror ", named(name), "?"])),
-    h(mirror.state === "behind" ? "p.error" : "p.soft", {}, mirrorState(mirror)),
-    !target && copyable(`dfs mirror run ${name} s3://BUCKET/PREFIX --no-encrypt`),
-    problem && h("p.error", {}, "Its last round failed: ", named(problem)),
-    mirror.keeps_past === false &&
-      note("The target keeps no history, so a file that is overwritten here is lost there too."),
-    refused > 0 && h("p.error", {}, `The target refuses ${count(refused, "name")}.`),
-    held_deletes > 0 && h("p.row", {},
-      h("span.error", {}, `It holds back ${count(held_deletes, "delete")}: most of the bucket is gone, or a damaged file.`),
-      act("Delete there too", "confirm-deletes", `Delete ${count(held_deletes, "file")} at the target?`)));
-}
-
-function mirrorState({ target, state, problem, copied_up_to_ms, held_deletes }) {
-  if (!target) return "Nothing is copied yet. Run this on a machine that reaches both sides, and keep it running:";
-  if (state === "current") return problem ? "No change waits." : "The target has all changes.";
-  const has = copied_up_to_ms ? `The target has every change made before ${exactDate(copied_up_to_ms)}.`
-    : "The first copy is not complete yet.";
-  return state === "behind" && !held_deletes ? `It is behind. ${has} Check that dfs mirror run is running.` : has;
+  const isOwn = mirror.folder === bucket.folder;
+  return h("div.stack.tight", {}, mirrorState(mirror),
+    isOwn && !mirror.target && [
+      note("Run this on a machine that reaches both sides, and keep it running:"),
+      copyable(`dfs mirror run ${mirror.name} s3://BUCKET/PREFIX --no-encrypt`),
+    ],
+    isOwn && bucket.may.admin && h("div.row", {}, mirrorButtons(mirror, bucket.reload)));
 }

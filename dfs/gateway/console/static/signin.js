@@ -1,16 +1,25 @@
 // The page for signing in. On a connection that is not encrypted it leads to HTTPS before it asks for a secret.
 
-import { get, post } from "./api.js";
+import { get, post, signIn } from "./api.js";
 import { providerButtons } from "./sso.js";
 import { copyable, field, fill, form, h, prose } from "./ui.js";
 
+/** End the session. If the cluster could not record that, the page for signing in says so. */
+export async function signOut() {
+  const { note } = await post("logout");
+  if (note) sessionStorage.setItem("signed-out", note);
+  location.reload();
+}
+
 /** Build the page. `problem` is why the last try failed, and `enter` gets the new session. */
 export function signInPage(problem, enter) {
+  problem ||= sessionStorage.getItem("signed-out");
+  sessionStorage.removeItem("signed-out");
   const byKey = form([
     field("Access key", { name: "key", autocomplete: "username" }),
     field("Secret key, or only your login line",
       { name: "secret", type: "password", required: true, autocomplete: "current-password" }),
-  ], "Sign in", async (values) => enter(await post("login", values)));
+  ], "Sign in", async (values) => enter(await signIn(values)));
   const byCommand = [h("p", {}, "On the server, this prints a link that signs you in:"), copyable("dfs console")];
   return h("div.stack.narrow.sign-in", {},
     h("h1", {}, "Sign in"),

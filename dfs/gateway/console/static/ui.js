@@ -119,9 +119,11 @@ export function copyable(text) {
 }
 
 let toastTimer;
+
+/** Show a message for some seconds. Without a text it hides the last one. */
 export function toast(text, undo) {
   const hide = () => fill($("toast"));
-  fill($("toast"), h("span", {}, text), undo && button("Undo", () => hide() && undo(), "bare"));
+  fill($("toast"), text && h("span", {}, text), undo && button("Undo", () => hide() && undo(), "bare"));
   clearTimeout(toastTimer);
   toastTimer = setTimeout(hide, 12000);
 }
@@ -131,30 +133,47 @@ export function form(content, verb, submit, ...otherButtons) {
   const error = h("p.error", { role: "alert" }), send = h("button.primary", {}, verb);
   async function onsubmit(event) {
     event.preventDefault();
-    send.disabled = true;
+    if (send.ariaDisabled) return;
+    send.ariaDisabled = "true";  // a disabled button would lose the focus
     error.textContent = "";
     try {
       await submit(Object.fromEntries(new FormData(event.target)));
     } catch (failure) {
-      error.textContent = failure.message;
+      if (error.isConnected) error.textContent = failure.message;
+      else toast(failure.message);
     }
-    send.disabled = false;
+    send.ariaDisabled = null;
   }
   return h("form.stack", { onsubmit }, content, error, h("div.row.end", {}, otherButtons, send));
 }
 
-/** A modal form. Without `submit` it only shows something. It stays open if `submit` returns false. */
+/**
+ * A modal form, which every dialog is. Escape and Back close it. Without `submit` it only shows something. It stays
+ * open if `submit` returns false. For a question that the gateway asks, `submit` calls postAgreed().
+ */
 export function dialog(title, content, verb = "Done", submit = null) {
-  const heading = h("h2", {}, title);
-  const box = h("dialog", { "aria-label": heading.textContent, onclose: () => box.remove() });
+  const heading = h("h2", {}, title), cancel = submit && button("Cancel", () => box.close());
+  const box = h("dialog", { "aria-label": heading.textContent, "data-page": location.hash, onclose: () => box.remove() });
   async function done(values) {
-    if ((await submit?.(values)) !== false) box.close();
+    if (!submit) return box.close();
+    cancel.disabled = true;  // it cannot take back what has been sent
+    try {
+      if ((await submit(values)) !== false) box.close();
+    } finally {
+      cancel.disabled = false;
+    }
   }
-  document.body.append(fill(box, form([heading, content], verb, done, submit && button("Cancel", () => box.close()))));
+  document.body.append(fill(box, form([heading, content], verb, done, cancel)));
   box.showModal();
   box.querySelector("[type=text], [type=number]")?.select();
   return box;
 }
+
+export const openDialogs = () => [...document.querySelectorAll("dialog[open]")];
+
+// Pages listen for keys on the window, so none reaches them while a dialog is open, wherever the focus is.
+document.addEventListener("keydown", (event) => openDialogs().length && event.stopPropagation());
+addEventListener("hashchange", () => openDialogs().forEach((box) => box.dataset.page === location.hash || box.close()));
 
 /** Resolves to whether the user agrees. The focus is on Cancel. */
 export function agree(title, content, verb) {

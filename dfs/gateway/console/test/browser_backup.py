@@ -12,9 +12,11 @@ SECRET = "the-secret-of-the-target"
 
 
 class BackupTests(BrowserCase):
-    def begin(self):
+    def begin(self, is_in_memory=False):
         """Submit the form, and save the key that is offered.  Returns its file."""
         self.press("Begin the backup")
+        if is_in_memory:
+            self.press("Use it anyway")
         with self.page.expect_download() as download:
             self.press("Download backup.key", "link")
         path = os.path.abspath(self.mktemp())
@@ -67,10 +69,28 @@ class BackupTests(BrowserCase):
         self.page.locator("dialog").get_by_label("camera/").uncheck()
         self.press("Save")
         expect(self.page.locator(".mirrors")).not_to_contain_text("Left out")
+        self.press("Change keys")
+        self.page.locator("dialog").get_by_label("Secret key").fill(SECRET + "2")
+        self.look("backup-keys")
+        self.press("Save")
+        self.sees("#toast", "uses the new keys")
+        self.press("Restore")
+        self.sees("dialog", "dfs mirror restore s3://backup --all --backup-key backup.key --access-key key")
+        self.look("backup-restore")
+        self.press("Done")
+
         self.press("Remove")
         self.sees("dialog", "The files at its target stay.")
         self.press("Remove")
         self.sees("h1", "There is no backup yet.")
+
+        typed = {"URL of the service": service.url, "Access key": "key", "Secret key": SECRET}
+        for label, text in typed.items():
+            self.page.get_by_label(label).fill(text)
+        self.answer("Bucket at the service", "backup", "Begin the backup")
+        self.sees("form [role=alert]", "holds an encrypted backup")
+        self.answer("Backup key that you saved", Path(key).read_text().splitlines()[-1], "Begin the backup")
+        self.sees(".mirrors", "cloud is up to date")
         self.assertEqual([each.url for each in answers if SECRET in each.text()], [])
 
     def test_usb_disk(self):
@@ -82,12 +102,17 @@ class BackupTests(BrowserCase):
         self.press("Backup", "link")
         self.page.get_by_label("A folder, such as a USB disk").check()
         expect(self.page.get_by_label("Encrypt the files")).to_be_checked()
+        self.answer("Folder on the server", os.path.join(self.folder, "mistyped"), "Begin the backup")
+        self.sees("dialog", "so both are lost together")
+        self.press("Cancel")
         self.answer("Folder on the server", disk, "Begin the backup")
+        self.sees("dialog", "Use this folder?")  # the test's disks lie in memory
+        self.press("Use it anyway")
         first = self.page.locator("dialog code").inner_text()
         self.look("backup-key")
         self.press("Cancel")
 
-        key = self.begin()
+        key = self.begin(is_in_memory=True)
         self.assertEqual(Path(key).read_text().splitlines()[-1], first)
         self.sees(".mirrors", "usb is up to date")
         self.sees(".mirrors", "The disk is safe to unplug.")
@@ -97,5 +122,6 @@ class BackupTests(BrowserCase):
         self.page.get_by_label("A folder, such as a USB disk").check()
         self.page.get_by_label("Backup key that you saved").fill(first)
         self.answer("Folder on the server", second, "Begin the backup")
+        self.press("Use it anyway")
         self.sees(".mirrors", "usb2 is up to date")
         self.assertTrue(self.document("mirror", "test", second, "--backup-key", key)["passed"])

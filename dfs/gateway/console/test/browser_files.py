@@ -2,6 +2,7 @@
 
 import os
 import re
+import zipfile
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
@@ -67,10 +68,20 @@ class FilesTests(BrowserCase):
         """A new user makes a bucket and a key, uploads by drag and shares a link; names are text everywhere."""
         self.open_served("a", "b", "c", DFS_TRASH="7d")
         self.look("empty")
+        with self.page.expect_response("**/api/login*") as used:
+            self.page.goto(self.sign_in_link)
+        self.assertEqual(used.value.status, 401)
+        self.sees("#user", "admin")
         self.bucket_and_upload()
         self.preview_and_share()
         self.change_names()
+        self.odd_tree()
         self.long_folder()
+        self.keys_behind_a_dialog()
+        self.move_by_keys()
+        self.changed_meanwhile()
+        self.on_a_phone()
+        self.stop_long_work()
         self.as_another_user(self.make_key())
 
     def bucket_and_upload(self):
@@ -98,7 +109,7 @@ class FilesTests(BrowserCase):
     def preview_and_share(self):
         self.page.get_by_title("climate.csv").click()
         self.sees(".pane pre", "12-21,attic")
-        self.sees(".pane", "3 of 3, on m1-1, m1-2 and m1-3")
+        self.sees(".pane", re.compile("3 of 3, on /.*/a.*/b.*/c on m1"))
         self.look("files")
         self.page.get_by_title(MARKUP).click()
         self.sees(".pane pre", "<u>not underlined</u>")
@@ -109,9 +120,16 @@ class FilesTests(BrowserCase):
         self.press("Make link")
         self.sees("dialog", f"Link to {MARKUP}")
         self.look("share")
-        with build_opener(ProxyHandler({})).open(self.page.inner_text("dialog code")) as response:
+        link = self.page.inner_text("dialog code")
+        with build_opener(ProxyHandler({})).open(link) as response:
             self.assertEqual(response.read(), FILES[MARKUP])
         self.press("Done")
+        self.press("Share")
+        self.press("End an earlier link")
+        self.look("end-link")
+        self.answer("The link", link, "End link")
+        self.sees("#toast", "The link has ended")
+        self.assertEqual(self.page.evaluate("async (link) => (await fetch(link)).status", link), 403)
 
     def change_names(self):
         self.press("Delete")
@@ -119,6 +137,12 @@ class FilesTests(BrowserCase):
         self.sees("main", "5 entries")
         self.press("Undo")
         self.sees("table", MARKUP)
+        self.press("Choose holiday/", "checkbox")
+        self.press("Rename")
+        self.answer("New name", "mistake", "Rename")
+        self.sees("#toast", "holiday/ renamed to mistake/")
+        self.press("Undo")
+        self.sees("#toast", "mistake/ renamed to holiday/")
         self.press("Choose holiday/", "checkbox")
         self.press("Rename")
         self.answer("New name", MARKUP, "Rename")
@@ -144,6 +168,30 @@ class FilesTests(BrowserCase):
         self.assertEqual(self.dfs("cat", f"family/{MARKUP}/trip/day 2/note"), "rain")
         self.press("Close")
 
+    def odd_tree(self):
+        """Empty folders and dates are kept.  Names in Latin-1 and a link stop nothing, and the tray tells of them."""
+        tree = Path(self.folder, "odd")
+        for folder in "empty", os.fsdecode(b"d\xe9"):
+            (tree / folder).mkdir(parents=True)
+        (tree / os.fsdecode(b"caf\xe9.txt")).touch()
+        (tree / "link").symlink_to("old")
+        (tree / "a:b").touch()
+        os.utime(tree / "a:b", (1_000_036_800, 1_000_036_800))
+        self.drag({"odd/a": b"a"})
+        self.sees("#uploads h2", "3 of 5 entries stored")
+        self.sees("#uploads", re.compile("odd/\ufffd is left out.*symbolic links"))
+        self.look("odd-tree")
+        self.press("Close")
+        self.press("odd/", "link")
+        self.sees("table", "empty/")
+        self.page.get_by_title("a:b").click()
+        self.sees(".pane", re.compile("Modified.*Sept? 2001"))
+        self.press("Close")
+        self.press("Choose a:b", "checkbox")
+        self.press("Choose a", "checkbox")
+        self.press("Download")
+        self.sees("#toast", "1 name is left out or changed")
+
     def long_folder(self):
         Path(self.folder, "many").mkdir()
         for number in range(1100):
@@ -157,6 +205,125 @@ class FilesTests(BrowserCase):
         self.page.get_by_label("Find by name").fill("PICT")
         self.page.get_by_title("picture.png").click()
         expect(self.page.locator(".pane img")).to_have_js_property("naturalWidth", 1200)
+
+    def names(self, folder):
+        return [each["Key"] for each in self.s3(self.url).list_objects_v2(Bucket=folder).get("Contents", ())]
+
+    def keys_behind_a_dialog(self):
+        """After a refusal, Delete does not reach the chosen file.  Escape and Back close the dialog."""
+        keyboard = self.page.keyboard
+        self.page.goto(f"{self.url}/_console/#/files/family/")
+        self.press("Choose contract.pdf", "checkbox")
+        keyboard.press("F2")
+        self.answer("New name", "climate.csv", "Rename")
+        self.sees("dialog", "already exists")
+        self.page.evaluate("document.activeElement.blur()")
+        keyboard.press("Delete")
+        keyboard.press("Escape")
+        expect(self.page.locator("dialog")).to_have_count(0)
+        self.press("Rename")
+        self.page.go_back()
+        self.sees("h1", "Files / many")
+        expect(self.page.locator("dialog")).to_have_count(0)
+        self.assertIn("contract.pdf", self.names("family"))
+
+    def move_by_keys(self):
+        keyboard = self.page.keyboard
+        self.page.go_forward()
+        self.press("Choose contract.pdf", "checkbox")
+        keyboard.press("m")
+        self.sees("dialog h3", "Into family/")
+        self.look("move")
+        for key in ("Tab", "Enter"):
+            keyboard.press(key)
+        self.sees("dialog h3", "which bucket?")
+        for key in ("Tab", "Tab", "Enter"):
+            keyboard.press(key)
+        self.sees("dialog h3", "Into many/")
+        for key in ("Tab", "Tab", "Tab", "Tab", "Enter"):
+            keyboard.press(key)
+        self.sees("#toast", "contract.pdf moved to many/")
+        self.assertNotIn("contract.pdf", self.names("family"))
+        expect(self.page.get_by_title("contract.pdf")).to_have_count(0)
+        expect(self.page.locator("tbody input:focus")).to_have_count(1)
+        keyboard.press("Control+z")
+        self.sees("#toast", "contract.pdf moved back")
+        self.sees("table", "contract.pdf")
+
+    def changed_meanwhile(self):
+        """What happened to a file behind the page's back is told, and what was deleted can be undone."""
+        self.dfs("mv", "family/climate (2).csv", "family/cafe\u0301.csv")
+        for name in ("climate (2).csv", "climate.csv"):
+            self.press(f"Choose {name}", "checkbox")
+        self.press("Delete")
+        self.sees("dialog", "1 of 2 files deleted")
+        self.sees("dialog", "It was moved to family/cafe\u0301.csv meanwhile.")
+        self.look("left-out")
+        self.press("Done")
+        self.press("Undo")
+        self.sees("#toast", "1 file restored")
+        self.sees("table", "climate.csv")
+
+        self.page.get_by_label("Find by name").fill(".csv")
+        with self.page.expect_download() as download:
+            self.press("Download these")
+        with zipfile.ZipFile(download.value.path()) as archive:
+            self.assertEqual(archive.namelist(), ["cafe\u0301.csv", "climate.csv"])
+        self.page.get_by_label("Find by name").fill("caf\xe9")
+        self.sees("main", "1 entry")
+        self.dfs("rm", "family/cafe\u0301.csv")
+        self.press("Download these")
+        self.sees("#toast", "cannot be downloaded. It was deleted or moved")
+
+    def on_a_phone(self):
+        """Back from a file leads to its folder.  The search field and the menu's links are large enough."""
+        page = self.page
+        page.goto(f"{self.url}/_console/#/files/many/")
+        page.set_viewport_size({"width": 360, "height": 700})
+        page.get_by_title("0.txt", exact=True).click()
+        self.sees(".pane", "0.txt")
+        page.go_back()
+        expect(page.locator(".pane")).to_have_count(0)
+        self.sees("h1", "Files / many")
+        self.assertGreater(page.get_by_label("Find by name").bounding_box()["width"], 300)
+        self.assertGreaterEqual(page.locator("#pages a").first.bounding_box()["height"], 44)
+        page.set_viewport_size({"width": 1200, "height": 700})
+
+    def stop_in_first_step(self, route, begin):
+        """Hold the first request of some work back until Stop is pressed."""
+        held = []
+        address = f"**/api/{route}?*"
+        self.page.route(address, lambda each: held.append(each))
+        with self.page.expect_request(address):
+            self.press(begin)
+        self.sees("dialog", "0 of ")
+        self.press("Stop")
+        self.sees("#toast", "Stopping")
+        self.page.unroute(address)  # lets it through
+        self.sees("dialog", "You have stopped it.")
+
+    def stop_long_work(self):
+        self.press("Files", "link")
+        self.press("Choose many/", "checkbox")
+        self.press("Delete")
+        self.sees("dialog", "1,101 files")
+        self.stop_in_first_step("delete", "Delete")
+        self.sees("dialog", "200 of 1,101 files deleted")
+        self.assertEqual(len(self.names("many")), 901)
+        self.look("stopped")
+        self.press("Done")
+        self.press("Delete")
+        self.sees("dialog", "901 files")
+        self.press("Delete")
+        self.sees("#toast", "many/ deleted")
+
+        self.press("Deleted", "link")
+        self.sees("tbody tr:first-child", "many/")
+        self.page.get_by_label("Choose many/").first.check()
+        self.stop_in_first_step("restore-folder", "Restore all chosen")
+        self.sees("dialog", "250 files restored")
+        self.assertEqual(len(self.names("many")), 250)
+        self.press("Done")
 
     def make_key(self):
         self.press("Access", "link")
@@ -191,6 +358,20 @@ class FilesTests(BrowserCase):
         expect(self.page.locator("main")).not_to_contain_text("Policy auditors")
         return keys
 
+    def move_without_the_right(self):
+        """Move refuses a folder that the user may only read, and offers no new folder there."""
+        self.dfs("user", "change", "anna", "--allow=family/:read,list,write,delete", "--allow=many/:read,list")
+        self.page.reload()
+        self.press("Choose climate.csv", "checkbox")
+        self.press("Move")
+        self.page.get_by_role("button", name="Up to").click()
+        self.press("many/")
+        self.sees("dialog h3", "Into many/")
+        expect(self.page.locator("dialog").get_by_role("button", name="New folder")).to_have_count(0)
+        self.press("Move here")
+        self.sees("dialog", "You may not write here. Choose another folder.")
+        self.press("Cancel")
+
     def as_another_user(self, keys):
         self.press("Files", "link")
         self.press("Sign out")
@@ -202,10 +383,11 @@ class FilesTests(BrowserCase):
         self.sees("main", "1 entry")
         self.press("family/", "link")
         self.press("Choose climate.csv", "checkbox")
-        self.press("Delete")
-        self.sees("#toast", "Permission denied")
+        self.sees("main", "of its quota of 10.0\xa0MiB")
+        expect(self.page.get_by_role("button", name=re.compile("Delete|Rename|Move"))).to_have_count(0)
         self.drag({"large": bytes(30 << 20)})
         self.sees("#uploads", "quota leaves")
         self.look("refused")
+        self.move_without_the_right()
         self.dfs("user", "revoke", "anna")
         self.sees("h1", "Sign in")

@@ -78,10 +78,8 @@ class GrowthTests(BrowserCase):
 
         self.page.goto(f"{self.url}/_console/#/growth")
         self.sign_in_as("anna", "films/:all")
-        self.sees("h1", "At this rate")
-        self.assertEqual(self.page.locator("main form").count(), 0)
+        self.sees("h1", "Files / films")
         self.assertEqual(self.page.evaluate(POST, ["add-machine", {"folder": "/a"}]), 403)
-        self.look("growth-user")
 
     def applied(self):
         return self.document("status")["meta"][0]["applied"]
@@ -159,7 +157,6 @@ class GrowthTests(BrowserCase):
         self.look("access-admin")
         self.press("Notifications", "link")
         self.sign_in_as("anna", "films/:all")
-        self.sees("main", "ask an admin")
+        self.sees("h1", "Files / films")
         expect(self.page.locator("body")).not_to_contain_text(shown)
         expect(self.page.locator("nav")).not_to_contain_text("Notifications")
-        self.look("notifications-user")

@@ -65,6 +65,29 @@ class LaptopTests(BrowserCase, Laboratory):
         self.sees("#user", "anna")
         self.assertEqual(self.page.url, f"https://{address(SERVER)}:9443/_console/#/deleted")
 
+    def test_both_schemes(self):
+        """After a sign-in by HTTPS one by HTTP works too.  Signing out by HTTPS does not fall back to that session."""
+        self.serve_without_screen()
+        login = re.search(r"login1:\S+", self.on_server("user", "add", "anna", "--allow", "box/:all")[0])[0]
+        link = self.on_server("console")[0].strip()
+        with self.assertRaisesRegex(Error, "ERR_CERT_AUTHORITY_INVALID"):
+            self.page.goto(link)
+        self.go_past_warning()
+        self.sees("#user", "admin")
+
+        self.page.goto(f"{self.plain}/_console/")
+        self.page.get_by_text("Sign in without encryption").click()
+        self.page.route("**/api/session?", lambda route: route.fulfill(status=401), times=1)  # as without the cookie
+        self.answer("Secret key", login, "Sign in")
+        self.sees("main", "Allow cookies for this site")
+        self.answer("Secret key", login, "Sign in")
+        self.sees("#user", "anna")
+
+        self.page.goto(link.partition("#")[0])
+        self.sees("#user", "admin")
+        self.press("Sign out")
+        self.sees("main", "Or use the key that you were given")
+
     def test_https_off(self):
         """Without HTTPS the command shows a tunnel, and the page says what to turn on.  A key works on request."""
         self.serve_without_screen("--https", "off")

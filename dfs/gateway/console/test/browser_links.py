@@ -28,6 +28,7 @@ SCRIPT = b"<script>document.documentElement.setAttribute('data-ran', 'yes')</scr
 PAGE = b'<html xmlns="http://www.w3.org/1999/xhtml"><body>' + SCRIPT + b"</body></html>"
 DRAWING = b'<svg xmlns="http://www.w3.org/2000/svg">' + SCRIPT + b"</svg>"
 
+SHARE = """async (name) => (await (await import("./api.js")).post("share", { name, seconds: 600 })).link"""
 HAS_PICTURE = "() => document.images[0]?.naturalWidth"
 HAS_FRAME = "() => document.querySelector('video')?.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA"
 
@@ -48,6 +49,11 @@ class LinkTests(BrowserCase):
         self.client.put_object(**name, Body=content, ContentType=stored_type)
         return self.client.generate_presigned_url("get_object", name | overrides)
 
+    def shared(self, content, extension):
+        """Store an object that claims to be a page, and return a link of the console to it."""
+        self.client.put_object(Bucket="media", Key=f"a.{extension}", Body=content, ContentType="text/html")
+        return self.page.evaluate(SHARE, f"media/a.{extension}")
+
     def test_links(self):
         """A picture, a sound, a video and a PDF are shown.  A page runs no script, however its type is spelled."""
         self.open_served("disk")
@@ -61,12 +67,16 @@ class LinkTests(BrowserCase):
             (self.link(sound(), "audio/wav"), HAS_FRAME),
             (self.link(VIDEO, "Video/WebM;codecs=vp8,opus"), HAS_FRAME),
             (self.link(VIDEO, "text/html", ResponseContentType="video/webm"), HAS_FRAME),
+            (self.shared(PICTURE, "gif"), HAS_PICTURE),
+            (self.shared(sound(), "wav"), HAS_FRAME),
+            (self.shared(VIDEO, "webm"), HAS_FRAME),
         ):
             tab.goto(link, wait_until="commit")
             tab.wait_for_function(is_shown, polling=100)
 
-        with tab.expect_event("framenavigated", lambda frame: frame.url.startswith("chrome-extension:")):  # its viewer
-            tab.goto(self.link(PDF, "application/pdf; x=y"), wait_until="commit")
+        for link in self.link(PDF, "application/pdf; x=y"), self.shared(PDF, "pdf"):
+            with tab.expect_event("framenavigated", lambda frame: frame.url.startswith("chrome-extension:")):  # viewer
+                tab.goto(link, wait_until="commit")
 
         for content, kind in (
             (PAGE, "text/html"),
@@ -84,5 +94,11 @@ class LinkTests(BrowserCase):
                 )
                 self.assertEqual((found, tab.evaluate("origin")), ([1, None], "null"), kind)
 
-        tab.goto(self.link(PAGE, "video/mp4"), wait_until="commit")  # it is no page, though it looks like one
-        tab.wait_for_function("() => document.querySelector('video')", polling=100)
+        for link in self.link(PAGE, "video/mp4"), self.shared(PAGE, "mp4"):  # it is no page, though it looks like one
+            tab.goto(link, wait_until="commit")
+            tab.wait_for_function("() => document.querySelector('video')", polling=100)
+
+        for content, extension in (PAGE, "pdf"), (DRAWING, "png"), (PAGE, "ogg"):
+            tab.goto(self.shared(content, extension), wait_until="domcontentloaded")
+            ran = tab.evaluate("[document.scripts.length, document.documentElement.getAttribute('data-ran')]")
+            self.assertEqual(ran, [0, None], extension)

@@ -25,7 +25,7 @@ class SafetyTests(BrowserCase):
         self.dfs("put", "-r", folder, *flags)
 
     def test_one_disk(self):
-        """One disk is drawn as one line and is not called safe. A mirror shows its lag to those who may list it."""
+        """One disk is drawn as one line and is not called safe. A mirror shows its lag. A user lands in her folder."""
         self.open_served(ODD)
         self.sees("h1", "Nothing is stored yet.")
         self.look("one-disk-empty")
@@ -51,10 +51,11 @@ class SafetyTests(BrowserCase):
         expect(self.page.locator(".verdict").get_by_role("img")).to_be_visible()
         self.look("one-disk")
         self.sign_in_as("anna", "photos/:all")
-        self.sees(".mirrors", "attic")
-        self.sees(".alarms", "needs an admin")
-        self.assertNotIn("secret", self.page.evaluate("fetch('api/health').then((answer) => answer.text())"))
-        self.assertEqual(self.page.locator("main button").count(), 0)
+        self.sees("h1", "Files / photos")
+        expect(self.page.locator("nav a")).to_have_text(["Files", "Deleted"])
+        expect(self.page.locator("main")).not_to_contain_text("Make public")
+        health = self.page.evaluate("fetch('api/health').then((answer) => answer.text())")
+        self.assertNotRegex(health, f"secret|{re.escape(self.folder)}")
         self.look("one-disk-user")
         self.press("Files", "link")
         self.sees("tr:has-text('photos/')", "293.0\xa0KiB")

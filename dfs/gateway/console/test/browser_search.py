@@ -44,8 +44,10 @@ class SearchTests(BrowserCase):
         self.press("Close")
         self.page.get_by_title("home/papers/2025/").click()
         self.sees("h1", "Files / home / papers / 2025")
+        self.sees("tr.chosen", "Tax return.pdf")
         self.page.go_back()
         self.sees("main", "3 found")
+        self.change_results()
 
         self.search("<u>")
         self.sees("table", MARKUP)
@@ -53,6 +55,24 @@ class SearchTests(BrowserCase):
         self.sees("main", "No name has this text.")
         self.look("search-nothing")
         self.stop_and_continue()
+
+    def change_results(self):
+        """A result is renamed, moved and deleted where it is found, and the list follows."""
+        self.page.get_by_title("tax receipt.txt").click()
+        self.press("Rename")
+        self.answer("New name", "tax bill.txt", "Rename")
+        self.page.get_by_title("tax bill.txt").click()
+        self.press("Move")
+        self.press("New folder")
+        self.answer("Name", "paid", "Create")
+        self.sees("dialog h3", f"{LONG}/paid/")
+        self.look("search-move")
+        self.press("Move here")
+        self.sees("table", f"{LONG}/paid/")
+        self.assertEqual(self.dfs("cat", f"home/{LONG}/paid/tax bill.txt"), f"in {LONG}/tax receipt.txt")
+        self.page.get_by_title("tax bill.txt").click()
+        self.press("Delete")
+        self.sees("main", "2 found")
 
     def stop_and_continue(self):
         """The second piece of the answer is held back, so the search is stopped while it waits for that."""

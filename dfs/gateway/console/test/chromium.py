@@ -49,7 +49,8 @@ class BrowserCase(ServeCase):
     def open_console(self, url):
         self.url = url
         self.open_browser(url)
-        self.page.goto(self.document("console")["url"])
+        self.sign_in_link = self.document("console")["url"]
+        self.page.goto(self.sign_in_link)
         self.sees("#user", "admin")
 
     def open_browser(self, *sites, reachable="127.*"):

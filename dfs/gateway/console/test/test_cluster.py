@@ -48,7 +48,7 @@ class ReplicationTests(ConsoleCase):
 
 class BackupTests(ConsoleCase):
     def test_only_admins(self):
-        """No other user tests a target, gets a key, adds a backup, changes what it leaves out or ends its pause."""
+        """No other user tests a target, gets a key, adds a backup, changes it or ends its pause."""
         self.cluster.run(self.fs.mirrors.add_all("all"))
         anna = self.user_with(Right.ALL | Right.MANAGE, "")
         given = {
@@ -61,7 +61,9 @@ class BackupTests(ConsoleCase):
             "include": [],
         }
         self.call("GET backup-buckets", 403, anna)
-        for route in ("test-target", "backup-key", "add-backup", "leave-out", "copy-now"):
+        self.call("GET backup-target", 403, anna, name="all")
+        self.call("POST target-keys", 403, anna, name="all", access_key="key", secret_key="secret")
+        for route in ("test-target", "check-backup", "backup-key", "add-backup", "leave-out", "copy-now"):
             self.call(f"POST {route}", 403, anna, **given)
 
     def test_no_backup_without_a_saved_key(self):
@@ -70,7 +72,7 @@ class BackupTests(ConsoleCase):
         self.assertIn(b"backup key", self.call("POST add-backup", 400, key="", **given))
 
     def test_buckets_without_a_backup(self):
-        """Each user sees those that it may list, until an admin marks them."""
+        """They are named until an admin marks them."""
 
         def named(console):
             self.wait(1)
@@ -78,10 +80,10 @@ class BackupTests(ConsoleCase):
 
         self.store("box/own", "other/file")
         user = self.user_with(Right.ALL | Right.MANAGE, "box/")
-        self.assertEqual((named(self.admin), named(user)), (["box/", "other/"], ["box/"]))
+        self.assertEqual(named(self.admin), ["box/", "other/"])
         self.call("POST exempt", 403, user, folder="box/", on=True)
         self.call("POST exempt", folder="box/", on=True)
-        self.assertEqual((named(self.admin), named(user)), (["other/"], []))
+        self.assertEqual(named(self.admin), ["other/"])
         self.assertTrue(self.call("GET settings", folder="box/")["exempt"])
 
 

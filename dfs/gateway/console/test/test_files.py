@@ -2,6 +2,7 @@
 
 import io
 import json
+import re
 import zipfile
 from http.client import IncompleteRead
 from urllib.parse import urlencode
@@ -10,14 +11,17 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.console import archive, past, trash
+from dfs.gateway.console.cluster import health
 from dfs.gateway.console.routes import API, CALLS
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.health import layout
 from dfs.protocol.messages import ExpiryRule, FileInfo, Right, Rule
 from dfs.protocol.messages.folders import Schedule
+from dfs.protocol.values import LINK, Properties
 
 BOX = {"folder": "box/"}
 DAY_MS = 86_400_000
+CODE = re.compile(r" --[a-z]|`|Write ''|same command|^([A-Z][a-z]+){2,}[:.]\w* |too large to convert")
 
 
 class ConsoleCase(GatewayCase):
@@ -34,7 +38,19 @@ class ConsoleCase(GatewayCase):
         else:
             answer = console(route, arguments)
         self.assertEqual(answer.status, status, f"{route}: {answer.content[:300]}")
+        self.assertFalse(self.speaks_of_code(answer), f"{route}: {answer.content[:300]}")
         return json.loads(answer.content) if answer.getheader("Content-Type") == "application/json" else answer.content
+
+    def steps(self, route, **arguments):
+        """The answers of all steps of a restore."""
+        answers = [self.call(route, **arguments)]
+        while answers[-1]["next"]:
+            answers.append(self.call(route, **arguments | answers[-1]["next"]))
+        return answers
+
+    def speaks_of_code(self, answer):
+        """Whether a refusal has a flag, a backtick, an empty quotation, or a name or a message of the code."""
+        return answer.status >= 400 and bool(CODE.search(answer.content.decode()))
 
     def store(self, *names, content=None):
         for name in names:
@@ -81,7 +97,8 @@ class RenameTests(ConsoleCase):
         self.store("box/old/", content=b"")
         self.store("box/old/a")
         self.call("POST rename", 404, source="box/old", parent="box/", name="new")
-        self.assertEqual(self.call("POST rename", source="box/old/", parent="box/", name="new"), {"left": 0})
+        renamed = self.call("POST rename", source="box/old/", parent="box/", name="new")
+        self.assertEqual(renamed, {"name": "box/new/", "left": 0})
         self.assertEqual(self.contents(), {"box/new/a": b"box/old/a"})
         self.assertFalse(self.cluster.run(self.fs.folders.exists("box/old")))
 
@@ -106,7 +123,7 @@ class PastTests(ConsoleCase):
         done = self.call("POST undo", **request)
         self.assertEqual((done["restored"], done["deleted"], done["failures"][0]["name"]), (2, 0, "box/c"))
         self.assertEqual(self.contents(), before | {"box/a": b"box/a", "box/ab": b"box/ab"})
-        self.call("POST undo", **request | done["back"])
+        self.steps("POST undo", **request | done["back"])
         self.assertEqual(self.contents(), before)
         self.patch(past, "MAX_CHANGES", 2)
         self.assertIn(b"dfs undo", self.call("POST compare", 400, **request))
@@ -147,6 +164,19 @@ class PastTests(ConsoleCase):
         self.assertNotEqual(stranger("POST restore-folder", span).status, 200)
         self.assertEqual(self.call("POST restore-folder", **span)["restored"], 3)
         self.assertEqual(self.contents("top/"), before)
+
+    def test_deleted_folder_with_a_new_file(self):
+        """It is still one row.  A folder whose files were only replaced is none, nor is one that had a single file."""
+        self.store("box/kept", "box/d/a", "box/d/sub/b", "box/r/a", "box/r/b", "box/one/a")
+        self.delete("box/d/a", "box/d/sub/b", "box/one/a")
+        for _ in range(2):
+            self.wait(1)
+            self.store("box/r/a", "box/r/b")
+        self.store("box/d/new", "box/one/a")
+        rows = {row["name"]: row for row in self.call("GET deleted", search="")["entries"]}
+        self.assertEqual(set(rows), {"box/d/", "box/r/a", "box/r/b", "box/one/a"})
+        self.call("POST restore-folder", folder="box/d/", first=rows["box/d/"]["first"], last=rows["box/d/"]["at"])
+        self.assertEqual(set(self.contents("box/d/")), {"box/d/a", "box/d/sub/b", "box/d/new"})
 
     def quota_after_restore(self, *stored_since):
         """Of a bucket with a quota of 100 that is deleted, and restored from the Deleted page."""
@@ -227,11 +257,12 @@ class PastTests(ConsoleCase):
     def test_restore_is_whole(self):
         """The row of a search that stopped early restores the whole deletion, in several rounds, and can be undone."""
         before = self.delete_many()
-        self.patch(trash, "MAX_FILES", 4)
+        self.patch(past, "STEP", 4)
         (row,) = self.call("GET deleted", search="", after="box/d/2")["entries"]
-        done = self.call("POST restore-folder", folder=row["name"], first=row["first"], last=row["at"])
-        self.assertEqual((row["files"], done["restored"], self.contents()), (3, 9, before))
-        self.call("POST undo", folder="box/d/", names=[""], **done["back"])
+        steps = self.steps("POST restore-folder", folder=row["name"], first=row["first"], last=row["at"])
+        self.assertEqual((row["files"], [each["restored"] for each in steps], self.contents()), (3, [4, 4, 1], before))
+        back = steps[-1]["back"] | {"moment": steps[0]["back"]["moment"]}
+        self.steps("POST undo", folder="box/d/", names=[""], **back)
         self.assertEqual(self.contents(), {})
 
     def test_search_reaches_old_trash(self):
@@ -281,13 +312,39 @@ class ArchiveTests(ConsoleCase):
             "full/_": b"box/full/",
         }
         token = self.moment()
-        self.assertEqual(self.unzipped(**BOX, names=[""]), wanted)
+        found = self.unzipped(**BOX, names=[""])
+        notes = found.pop(archive.NOTES).decode()
+        self.assertEqual(found, wanted)
+        renamed = {name: path for name, path in names.items() if name != path} | {"full/": "full/_"}
+        self.assertEqual(set(notes.splitlines()), {f'"{name}" is renamed to "{to}".' for name, to in renamed.items()})
         self.delete("box/a/é")
         self.assertEqual(self.unzipped(**BOX, names=["a/"], moment=token), {"a/é": wanted["a/é"]})
         self.call("GET zip", 404, **BOX, names=["a/"])
         self.assertIn(b"may not read", self.call("GET zip", 403, self.user_with(Right.LIST), **BOX, names=[""]))
         self.patch(archive, "MAX_INDEX", 2 * archive.INDEX_ENTRY_BYTES)
         self.assertIn(b"too many", self.call("GET zip-size", 400, **BOX, names=[""]))
+
+    def test_left_out(self):
+        """A link and a file that the user may not read stop no other, and are named in a file whose name is free."""
+        self.store("box/own/a", f"box/{archive.NOTES}", "box/secret")
+        self.cluster.run(self.fs.upload(b"", "box/own/link", properties=Properties().changed({LINK: "a"})))
+        rules = Rule("box/", Right.LIST), Rule("box/own/", Right.READ), Rule("box/left", Right.READ)
+        request = {"by": self.console(self.user("anna", *rules)), **BOX, "names": [""]}
+        size = self.call("GET zip-size", **request)
+        self.assertEqual((size["files"], size["changed"], size["notes"]), (2, 2, "left out or renamed (2).txt"))
+        found = self.unzipped(**request)
+        notes = b'"own/link" is left out: it is a link to "a".\n"secret" is left out: you may not read it.\n'
+        self.assertEqual((found.pop(size["notes"]), set(found)), (notes, {"own/a", archive.NOTES}))
+
+    def test_dates_and_empty_folders(self):
+        """An upload keeps the date of a file and an empty folder, and so does the ZIP."""
+        noon_ms = 1_000_036_800_000
+        self.assertEqual(self.admin(f"PUT file?name=box/t/a&modified={noon_ms}", {"any": "bytes"}).status, 200)
+        self.assertEqual(self.admin("PUT file?name=box/t/e/", None, {"Content-Length": "0"}).status, 200)
+        for bad in "-1", "soon", "9" * 13:
+            self.assertEqual(self.admin(f"PUT file?name=box/t/b&modified={bad}", {"any": "bytes"}).status, 400)
+        with zipfile.ZipFile(io.BytesIO(self.call("GET zip", **BOX, names=["t/"]))) as opened:
+            self.assertEqual((opened.namelist(), opened.getinfo("t/a").date_time[:2]), (["t/a", "t/e/"], (2001, 9)))
 
     def test_slow_reader_and_failure(self):
         """The gateway reads no faster than the client, and a file that ends meanwhile cuts the archive."""
@@ -346,8 +403,10 @@ class SettingsTests(ConsoleCase):
         return self.call("GET settings", by=by, **BOX) | {"complete_from": None}
 
     def test_shared_disk(self):
-        """Where all servers share one disk, the settings promise as little as the Safety page."""
+        """Where all servers share one disk, the settings and a file's details promise as little as the Safety page."""
         self.store("box/old")
+        [stored] = self.call("GET details", name="box/old")["storage"]
+        self.assertEqual((stored["spare"], stored["shares_disks"]), (2, False))
         self.assertEqual(self.shown()["redundancy"]["scheme"]["disks"], 2)
         one = layout._disk
         self.patch(layout, "_disk", lambda *given: evolve(one(*given), drive=("", 1)))
@@ -355,6 +414,10 @@ class SettingsTests(ConsoleCase):
             redundancy = self.shown(by)["redundancy"]
             self.assertEqual(redundancy["scheme"]["disks"], 0)
             self.assertIn("share a disk", redundancy["scheme"]["limits"])
+        self.wait(health.LAYOUT_SECONDS + 1)
+        for by in None, self.user_with(Right.READ):
+            [stored] = self.call("GET details", by=by, name="box/old")["storage"]
+            self.assertEqual((stored["live"], stored["spare"], stored["shares_disks"]), (3, 0, True))
 
     def history(self):
         """The window in days and the counts of the schedules that are in force, each with whether it is inherited."""
@@ -375,8 +438,7 @@ class SettingsTests(ConsoleCase):
         self.assertEqual(self.history(), ((30, False), ([5], True)))
         self.call("POST schedule", **BOX, every="1d", count=9)
         self.assertEqual(self.shown()["default"]["window_ms"], 7 * DAY_MS)
-        for route in ("POST inherit-window", "POST inherit-schedules"):
-            self.assertIn("ask", self.call(route, **BOX))
+        self.assertIn("ask", self.call("POST inherit-window", **BOX))
         self.assertEqual(self.history(), ((30, False), ([9], False)))
         self.call("POST inherit-window", **BOX, confirmed=True)
         self.assertEqual(self.history(), ((7, True), ([9], False)))
@@ -413,6 +475,7 @@ class SettingsTests(ConsoleCase):
     def test_rights_and_questions(self):
         """A reader changes nothing.  What lowers safety or cannot be undone is made only after a question."""
         self.store("box/old")
+        self.call("POST snapshot", **BOX, **CHANGES["delete-snapshot"])
         self.wait(2)
         reader, before = self.user_with(Right.READ | Right.LIST), self.shown()
         for route, change in CHANGES.items():
@@ -421,6 +484,7 @@ class SettingsTests(ConsoleCase):
         for route in asking:
             self.assertIn("ask", self.call(f"POST {route}", **BOX, **CHANGES[route]))
         self.assertEqual(self.shown(), before)
+        self.call("POST delete-snapshot", **BOX, **CHANGES["delete-snapshot"], confirmed=True)
         for route, change in CHANGES.items():
             self.assertEqual(self.call(f"POST {route}", **BOX, **change, confirmed=route in asking), {})
         self.assertIn("ask", self.call("POST window", **BOX, keep=""))

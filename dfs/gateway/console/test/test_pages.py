@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.console.cluster import disks, picture
 from dfs.gateway.console.cluster.growth import disk_steps, forecast
-from dfs.gateway.console.cluster.health import verdict_document
+from dfs.gateway.console.cluster.health import verdict_document, verdict_for_users
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.http import HttpError
 from dfs.health import Capacity
@@ -21,10 +21,9 @@ class VerdictTests(SynchronousTestCase):
     def test_users(self):
         """Someone who is no admin gets neither commands nor the words of alarms."""
         health = assess(facts("dead", alarms=(Alarm("mirror", "secret", "the mirror secret is behind"),)))
-        self.assertRegex(repr(verdict_document(health, is_admin=True)), "secret.*dfs node remove a")
-        shown = verdict_document(health, is_admin=False)
-        self.assertEqual(([each["command"] for each in shown["advice"]], len(shown["problems"])), ([""], 1))
-        self.assertNotIn("secret", repr(shown))
+        self.assertRegex(repr(verdict_document(health)), "secret.*dfs node remove a")
+        shown = verdict_for_users(health.verdict)
+        self.assertEqual((shown["sign"], shown["headline"]), ("problem", "The storage needs an admin."))
 
     def test_sign(self):
         """What is missing or needs the owner is a problem, what is in doubt a warning, and health has no sign."""
@@ -35,7 +34,7 @@ class VerdictTests(SynchronousTestCase):
             (served("dead"), "problem"),
             (served(alarms=fork), "problem"),
         ):
-            self.assertEqual(verdict_document(assess(given), is_admin=True)["sign"], sign)
+            self.assertEqual(verdict_document(assess(given))["sign"], sign)
 
 
 class PictureTests(SynchronousTestCase):
