@@ -14,6 +14,7 @@ import socket
 import ssl
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from ipaddress import IPv6Address
 from itertools import pairwise
 
@@ -57,16 +58,23 @@ class Certificate:
 
     :ivar context: for the listening port. Each new connection gets the newest certificate.
     :ivar pem: that certificate and its key.
+    :ivar problem: why a new certificate cannot be used, or "".  One failed check does not count, because a renewal
+        writes its two files one after the other.
     :param error_message: what to say if the source gives no usable certificate.
+    :param check: raises SettingError for a certificate that loads, but that clients would refuse.  A start does not
+        ask it, because the clock may not be set yet.
     """
 
-    def __init__(self, source: Source, error_message: str = "") -> None:
+    def __init__(self, source: Source, error_message: str = "", check: Callable[[bytes], None] | None = None) -> None:
         """Load the certificate from ``source``.  Blocks; raises SettingError."""
         self._source = source
         self._error_message = error_message
+        self._check = check
         self.pem = source()
         self.context = self._newest = self._load(self.pem)
         self.context.sni_callback = self._choose
+        self.problem = ""
+        self._has_failed = False
         self._last_error = ""
         self._is_refreshing = False
 
@@ -87,12 +95,18 @@ class Certificate:
     def refresh(self) -> None:
         """Reload the certificate from its source, and use it if it is new and valid.  Blocks."""
         try:
-            if (pem := self._source()) != self.pem:
+            pem = self._source()
+            if self._check:
+                self._check(pem)
+            if pem != self.pem:
                 self._newest = self._load(pem)
                 self.pem = pem
                 _log.info("a new certificate is in use")
-            self._last_error = ""
+            self._last_error = self.problem = ""
+            self._has_failed = False
         except SettingError as error:
+            self.problem = str(error) if self._has_failed else ""
+            self._has_failed = True
             if str(error) != self._last_error:
                 _log.warn("the former certificate stays in use: {error}", error=error)
             self._last_error = str(error)
@@ -128,7 +142,21 @@ def from_files(certificate_file: str, key_file: str) -> Certificate:
         lambda: b"\n".join(map(_read, paths)),
         f"{certificate_file} must hold a certificate in PEM format, and {key_file} its key without a password; "
         "check --cert and --cert-key",
+        partial(_check_dates, certificate_file),
     )
+
+
+def _check_dates(path: str, pem: bytes) -> None:
+    """Raise SettingError if the first certificate has expired, or is not valid yet."""
+    try:
+        certificate = x509.load_pem_x509_certificate(pem)
+    except (ValueError, x509.InvalidVersion):  # OpenSSL reads more forms, and it decides whether this one loads
+        return
+    now = datetime.datetime.now(datetime.UTC)
+    if now > certificate.not_valid_after_utc:
+        raise SettingError(f"{path} expired on {certificate.not_valid_after_utc:%Y-%m-%d at %H:%M} UTC")
+    if now < certificate.not_valid_before_utc:
+        raise SettingError(f"{path} is not valid before {certificate.not_valid_before_utc:%Y-%m-%d at %H:%M} UTC")
 
 
 class Issuer:

@@ -28,6 +28,7 @@ from dfs.runtime.address import Networks
 from dfs.runtime.ip import parse_ip
 
 MAX_HOPS = 16
+LOCALHOST = (ip_address("127.0.0.1"), ip_address("::1"))
 PROXY_HEADERS = frozenset({
     "x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "x-real-ip", "forwarded", "via", "cf-connecting-ip",
     "true-client-ip",
@@ -106,7 +107,14 @@ def _forwarded_for(header: str, proxies: Networks) -> str:
 
 @lru_cache(1024)
 def _is_trusted(address: str, proxies: Networks) -> bool:
-    return bool(_address(address)) and any(ip_address(address) in network for network in proxies)
+    """Whether --trusted-proxy names an address.  Either address of localhost stands for both, because a proxy that is
+    sent to that name uses them in turn.
+    """
+    if not _address(address):
+        return False
+    parsed = ip_address(address)
+    same = LOCALHOST if parsed in LOCALHOST else (parsed,)
+    return any(each in network for each in same for network in proxies)
 
 
 def _address(text: str) -> str:

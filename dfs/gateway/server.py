@@ -68,7 +68,7 @@ class Gateway(Service):
         self._directory = directory = Directory(self.services)
         self._sts = Sts(self.services, directory)
         self._console = Console(self.services, directory)
-        self._reporter = Reporter(self.services, directory.outages)
+        self._reporter = Reporter(self.services, directory.outages, certificate)
         all_clears = AllClearFile(RealDisk(), self.services.runtime.threads, default_state_folder())
         self._probes = Probes(self.services)
         self._notifier = Notifier(self.services, all_clears)

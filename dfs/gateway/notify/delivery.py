@@ -283,9 +283,10 @@ def _outcome(response: HTTPResponse) -> str:
 
 def _run(command: str, body: dict[str, str]) -> str:
     """Run a target's shell command, and return why it failed, or "".  The notice is passed as data, never as part of
-    the command.  The gateway's DFS_ settings stay hidden.
+    the command.  The gateway's DFS_ settings stay hidden.  So does systemd's socket, because a program such as podman
+    would report itself there as the service's main process, and its end would stop the service.
     """
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("DFS_")}
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("DFS_", "NOTIFY_SOCKET"))}
     environment |= {f"DFS_NOTICE_{name.upper()}": body[name].replace("\0", "") for name in body}
     with (
         tempfile.TemporaryFile() as output,

@@ -63,7 +63,7 @@ class Evidence:
                 return True
             case ProblemKind.UNKNOWN_PROXY | ProblemKind.UPLOADS_WAIT | ProblemKind.NOT_STORED:
                 return True
-            case ProblemKind.WIDE_RULE | ProblemKind.WEAK_DENY:
+            case ProblemKind.WIDE_RULE | ProblemKind.WEAK_DENY | ProblemKind.LOST_ADDRESS:
                 return True
             case ProblemKind.UNREADABLE:
                 return health.can_read is True
@@ -84,7 +84,7 @@ class Evidence:
                 return _keeps_up(health, problem.subject) and _server_answers(health, problem.subject)
             case ProblemKind.MACHINE:
                 return _machine_answers(health, problem.subject)
-            case ProblemKind.GATEWAY:
+            case ProblemKind.GATEWAY | ProblemKind.CERTIFICATE:
                 return problem.subject in self.gateways or _is_retired_gateway(health, problem.subject)
             case ProblemKind.UNUSED_FOLDER | ProblemKind.UNSAFE_FOLDER:
                 return _folder_answers(health, problem.subject)

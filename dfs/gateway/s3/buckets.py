@@ -12,7 +12,7 @@ from dfs.client.s3_formats.s3_metadata import LOCATION, MAX_BUCKET_TAGS, OWNERSH
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import locks
 from dfs.gateway.s3.auth.signature import REGION
-from dfs.gateway.s3.call import Call
+from dfs.gateway.s3.call import MAX_PAGE, Call
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.public import canned_acl, ownership_of_new_bucket
@@ -25,13 +25,22 @@ from dfs.protocol.values import Properties
 MAX_BUCKETS = 10_000  # of one page
 
 
-async def _top_folders(client: Client, prefix: str) -> AsyncIterator[str]:
-    """Yield the top folders, including those that hold only noncurrent versions."""
-    page = VersionPage((), (), True, "", None)
+async def _top_folders(client: Client, prefix: str, after: str, wanted: int) -> AsyncIterator[tuple[str, int]]:
+    """Yield the top folders with the times of their creation, including those that hold only noncurrent versions.
+
+    :param wanted: the size of the first page.  Later pages grow, because the user may see few of the folders.
+    """
+    page = VersionPage((), (), True, after, None)
     while page.more:
-        page = await client.versions.page(prefix, delimiter="/", after=page.after, after_id=page.after_id)
-        for folder in page.folders:
-            yield folder
+        wanted = min(wanted, MAX_PAGE)
+        page = await client.versions.page(prefix, delimiter="/", after=page.after, after_id=page.after_id, limit=wanted)
+        wanted *= 2
+        if len(page.created_ms) == len(page.folders):
+            for pair in zip(page.folders, page.created_ms, strict=True):
+                yield pair
+        elif "/" not in prefix:  # a server of 0.7.0 does not list the times
+            for folder in page.folders:
+                yield folder, (await client.folders.info(folder)).created_ms
 
 
 async def list_buckets(call: Call) -> Response:
@@ -42,14 +51,13 @@ async def list_buckets(call: Call) -> Response:
     visible = await call.visible(Action.SEE_BUCKET | Action.LIST)
     token = None
     found: list[dict[str, str]] = []
-    async for folder in _top_folders(await call.services.client(), prefix or ""):
+    async for folder, created_ms in _top_folders(await call.services.client(), prefix or "", after, limit + 1):
         name = folder.removesuffix("/")
         if folder > after and is_bucket_name(name) and visible(folder):
             if len(found) == limit:
                 token = f"{found[-1]['Name']}/"
                 break
-            if bucket := await call.buckets.find(name, cached=True):
-                found.append({"Name": name, "CreationDate": timestamp(bucket.created_ms)})
+            found.append({"Name": name, "CreationDate": timestamp(created_ms)})
     result = {"Owner": OWNER, "Buckets": {"Bucket": found}, "ContinuationToken": token, "Prefix": prefix}
     return answer("ListAllMyBucketsResult", result)
 

@@ -7,7 +7,7 @@ asks for encryption is refused.  Keys of customers and of KMS are never supporte
 
 from __future__ import annotations
 
-from dfs.client.s3_formats.s3_metadata import DEFAULT_ENCRYPTION, checked
+from dfs.client.s3_formats.s3_metadata import DEFAULT_ENCRYPTION, OF_BUCKET, checked
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer
@@ -92,7 +92,7 @@ async def put(call: Call) -> Response:
         raise S3Error("InvalidArgument", f"a KMS key cannot be combined with {AES256}")
     if not (await call.fs.users.whoami()).at_rest:
         raise _not_encrypted()
-    await call.change_properties(lambda former: checked(former.changed({DEFAULT_ENCRYPTION: AES256})))
+    await call.change_properties(lambda former: checked(former.changed({DEFAULT_ENCRYPTION: AES256}), OF_BUCKET))
     return Response()
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from hashlib import md5
@@ -22,7 +22,7 @@ from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.ids import parse_upload_id, show_upload_id
 from dfs.gateway.s3.listing import encoder
-from dfs.gateway.s3.objects import as_payload, copy_source, source_header
+from dfs.gateway.s3.objects import copy_source, source_header
 from dfs.protocol.errors import FileNotFound, UploadGone
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part
 from dfs.protocol.messages.multipart import MAX_PARTS
@@ -102,14 +102,8 @@ async def copy_part(call: Call) -> Response:
             raise S3Error("InvalidRange", f"the source has {info.size} bytes")
         offset = first
         length = last + 1 - first
-
-    async def store(pieces: AsyncIterator[bytes], length: int) -> Part:
-        chosen = call.services.config.chunk_size
-        body = await as_payload(call, pieces, length).source(chosen, is_part=True)
-        return await call.fs.multipart.upload_part(upload, part_number, body, Properties(), chunk_size=chosen)
-
     source = evolve(whole, offset=offset, length=length)
-    part = await call.fs.multipart.copy_part(upload, part_number, source, Properties(), store=store)
+    part = await call.fs.multipart.copy_part(upload, part_number, source, Properties())
     return answer("CopyPartResult", _describe(part), source_header(info, whole))
 
 

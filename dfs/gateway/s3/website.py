@@ -12,7 +12,7 @@ from urllib.parse import quote
 from attrs import evolve
 
 from dfs.client.names import is_bucket_name
-from dfs.client.s3_formats.s3_metadata import WEBSITE_ERROR, WEBSITE_INDEX, checked
+from dfs.client.s3_formats.s3_metadata import OF_BUCKET, WEBSITE_ERROR, WEBSITE_INDEX, checked
 from dfs.gateway import facts
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3.call import Buckets, Call
@@ -45,7 +45,7 @@ async def put(call: Call) -> Response:
     if not index or "/" in index:
         raise S3Error("InvalidArgument", "give an index document without a slash, such as index.html")
     pages = {WEBSITE_INDEX: index, WEBSITE_ERROR: error or None}
-    await call.change_properties(lambda former: checked(former.changed(pages)))
+    await call.change_properties(lambda former: checked(former.changed(pages), OF_BUCKET))
     return Response()
 
 

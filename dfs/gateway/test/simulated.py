@@ -118,16 +118,16 @@ class GatewayCase(SynchronousTestCase):
     def ask(self, method, url, body=b"", headers=()):
         return self.answer(self.begin(method, url, body, headers), method)
 
-    def console(self, keys):
-        """A function that calls the console in the session of these keys."""
+    def console(self, keys, page=()):
+        """A function that calls the console in the session of these keys.  Each request has the headers ``page``."""
         given = json.dumps({"key": keys[0], "secret": keys[1]}).encode()
-        login = self.ask("POST", API + "login", given, {"X-Dfs-Token": "x"})
+        login = self.ask("POST", API + "login", given, {"X-Dfs-Token": "x"} | dict(page))
         session = {"Cookie": login.getheader("Set-Cookie"), "X-Dfs-Token": json.loads(login.content)["token"]}
 
         def call(route, document=None, headers=()):
             method, path = route.split()
             body = json.dumps(document).encode() if document else b""
-            return self.ask(method, API + path, body, session | dict(headers))
+            return self.ask(method, API + path, body, session | dict(page) | dict(headers))
 
         return call
 

@@ -10,6 +10,9 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.certificate import Certificate, Issuer, from_files, self_signed
+from dfs.gateway.server import Gateway
+from dfs.gateway.test.simulated import GatewayCase
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.security.authority import authorities
 from dfs.protocol.security.ring import ClusterKey, Ring
 from dfs.test.marks import slow
@@ -122,3 +125,44 @@ class CertificateTests(SynchronousTestCase):
             target.write_bytes(source.read_bytes())
             certificate.refresh()
             self.assertEqual(handshake(certificate, trusted, host)["subjectAltName"], (("DNS", host),))
+
+    def test_dates_of_files(self):
+        """A file that has expired or is not valid yet is a problem, and does not replace a good certificate."""
+        path, trusted = self.folder / "both.pem", authorities(self.ring)
+        path.write_bytes(self.issued().pem)
+        certificate = from_files(path, path)
+        shown = handshake(certificate, trusted)
+        for days, words in ((30, "is not valid before"), (-1000, "expired on")):
+            shutil.rmtree(self.folder / "state")
+            self.now = time.time() + days * DAY
+            path.write_bytes(self.issued().pem)
+            for each in (certificate, from_files(path, path)):
+                each.refresh()
+                each.refresh()
+                self.assertIn(f"{path} {words}", each.problem)
+            self.assertEqual(handshake(certificate, trusted), shown)
+
+
+class StatusTests(GatewayCase):
+    def problems(self):
+        """What status says of certificates after the gateway's next check and report."""
+        self.certificate.refresh()
+        self.cluster.run(self.reporter._report())
+        problems = self.cluster.run(self.fs.monitor.health()).problems
+        return [each.summary for each in problems if each.kind is ProblemKind.CERTIFICATE]
+
+    def test_unusable_renewal(self):
+        """A renewal that stays unusable is a problem until it is mended.  One that is only half written is none."""
+        folder = Path(self.mktemp()).absolute()
+        old, new = (list(map(Path, self_signed(folder / name, [name]))) for name in ("old", "new"))
+        self.certificate = from_files(*old)
+        self.reporter = Gateway(self.gateway.services.config, self.gateway.services.runtime, self.certificate)._reporter
+        self.reporter.name = "nas:9000"
+
+        old[0].write_bytes(new[0].read_bytes())
+        self.assertEqual(self.problems(), [])
+        self.assertIn(f"{old[1]} its key", *self.problems())
+        old[1].unlink()
+        self.assertIn(f"cannot read {old[1]}", *self.problems())
+        old[1].write_bytes(new[1].read_bytes())
+        self.assertEqual(self.problems(), [])

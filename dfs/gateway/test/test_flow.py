@@ -1,20 +1,22 @@
 """A large object flows, a short upload does not wait behind long ones, and a signed body is hashed once."""
 
 import hashlib
+import io
 from random import Random
 from types import SimpleNamespace
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.context.policies import POLICY_TTL
 from dfs.client.download.prefetch import MAX_READ_AHEAD
-from dfs.client.upload import known_hash
+from dfs.client.upload import known_hash, upload
 from dfs.gateway import bodies
 from dfs.gateway.memory import MAX_SHARD, MemoryBudget, Share
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
-from dfs.protocol.values import file_digest
+from dfs.protocol.values import PIECE, file_digest
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.test.marks import slow
 
@@ -67,13 +69,6 @@ class ShareTests(SynchronousTestCase):
             share.release()
         self.assertEqual((self.memory.users.held.total, self.memory.users.downloading.total), (0, 0))
 
-    def test_chunk_sizes(self):
-        """Only a whole object of a few large chunks gets shorter ones."""
-        cases = {(32, False): 32, (33, False): 16, (255, False): 16, (256, False): 32, (64, True): 32}
-        share = self.share()
-        chosen = {case: share.choose_chunk_size(case[0] * MIB, 32 * MIB, case[1]) // MIB for case in cases}
-        self.assertEqual(chosen, cases)
-
 
 class CodedCase(GatewayCase):
     settings = ClusterSettings(meta_nodes=1, chunk_servers=4, tick=0.2, heartbeat_interval=1.0, suspect_after=10.0,
@@ -111,6 +106,93 @@ class FlowTests(CodedCase):
             self.assertTrue(self.get("short") == CONTENT[:length])
         self.assertFalse(context.upload_memory.is_wanted)
         self.successResultOf(context.short_memory.acquire(context.short_memory.size))
+
+
+class BeginningTests(CodedCase):
+    """A PUT begins and its upload is created only when ``allowed`` fires."""
+
+    body = CONTENT[: 5 * MIB]
+
+    def begin_put(self, headers):
+        create, self.allowed = upload.create, Deferred()
+
+        async def create_later(*arguments):
+            await self.allowed
+            return await create(*arguments)
+
+        self.patch(upload, "create", create_later)
+        headers = headers | {"Content-Length": str(len(self.body))}
+        socket = self.begin("PUT", "/box/early", b"", headers | self.signed("PUT", "/box/early"))
+        self.advance(0.1)
+        return socket
+
+    def test_receives_meanwhile(self):
+        """A body is received while its upload is created."""
+        socket = self.begin_put({})
+        socket.protocol.dataReceived(self.body)
+        self.advance(0.1)
+        self.assertGreaterEqual(self.gateway.services.memory.users.held.total, len(self.body))
+        self.allowed.callback(None)
+        self.assertEqual(self.answer(socket).status, 200)
+        self.assertTrue(self.get("early") == self.body)
+
+    def test_waiting_client_is_not_asked(self):
+        """A client that waits for ``100 Continue`` gets it only when the upload is granted."""
+        socket = self.begin_put({"Expect": "100-continue"})
+        self.assertEqual(socket.value(), b"")
+        self.allowed.callback(None)
+        self.advance(0.2)
+        self.assertIn(b" 100 ", socket.value())
+        socket.protocol.close()
+
+    def test_refused_meanwhile(self):
+        """A refusal ends the receiving.  The client is told the reason, and nothing stays in memory."""
+        self.cluster.run(self.fs.folders.set_quota("box", MIB))
+        socket = self.begin_put({})
+        socket.protocol.dataReceived(self.body[:MIB])
+        self.allowed.callback(None)
+        self.advance(0.2)
+        self.assertIn(b"quota", socket.value())
+        socket.protocol.dataReceived(self.body[MIB:])
+        self.answer(socket)
+        pool = self.gateway.services.memory.users
+        self.assertEqual((pool.held.total, pool.planned.total), (0, 0))
+
+
+class BacklogTests(CodedCase):
+    settings = evolve(CodedCase.settings, short_circuit=True)
+
+    def test_waits_for_a_coder(self):
+        """While all coders are busy, an upload takes no slot and stops reading."""
+        context = self.fs._context
+        coders = context.coders_for(PIECE)
+        taken = coders.tokens
+        for _ in range(taken):
+            self.successResultOf(coders.acquire())
+
+        source = io.BytesIO(content := CONTENT[: 8 * MIB])
+        uploading = Deferred.fromCoroutine(self.fs.upload(source, "box/waits", chunk_size=MIB))
+        self.advance(1)
+        self.assertEqual(context.shared_memory._in_use, 0)
+        self.assertLessEqual(source.tell(), 3 * MIB)  # two chunks, and the piece that shows that more follow
+
+        for _ in range(taken):
+            coders.release()
+        self.cluster.world.run_until(uploading)
+        self.assertTrue(self.get("waits") == content)
+
+
+class MediumFileTests(CodedCase):
+    settings = evolve(CodedCase.settings, short_circuit=True)
+
+    @slow
+    def test_every_front_end(self):
+        """A PUT and bytes in memory get the same short chunks."""
+        content = (CONTENT + CONTENT[:MIB])[: 32 * MIB + 1]
+        self.assertEqual(self.ask("PUT", "/box/put", content, self.signed("PUT", "/box/put")).status, 200)
+        self.cluster.run(self.fs.upload(content, "box/bytes"))
+        put, held = (self.cluster.run(self.fs.stat(f"box/{name}")) for name in ("put", "bytes"))
+        self.assertEqual((put.chunk_size, held.chunk_size, put.digest), (8 * MIB, 8 * MIB, held.digest))
 
 
 class SignedTests(CodedCase):

@@ -5,13 +5,14 @@ import json
 from attrs import evolve
 
 from dfs.client.s3_formats.s3_metadata import tags_of
-from dfs.gateway.memory import Share
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX
 from dfs.gateway.test.test_rights import ANN, RightsCase
+from dfs.metaserver.cluster.roster import Roster
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
-from dfs.protocol.limits import MAX_MEDIUM
+from dfs.protocol.levels import LEVEL_9, LEVEL_10
 from dfs.protocol.messages import Source
+from dfs.protocol.security.partial_grants import window_of
 from dfs.protocol.values import Properties
 
 EXCERPT = b"for readers"
@@ -77,10 +78,6 @@ class ExcerptTests(RightsCase):
         self.s3.put_object(**BOX, Key="whole", Body=WHOLE)
         self.s3.create_bucket(Bucket="open")
 
-    def stored_bytes(self, name):
-        """The length of the chunks that a reader of this file may fetch."""
-        return sum(chunk.length for chunk in self.do(self.fs.chunks(self.do(self.fs.stat(name)))))
-
     def chunk_ids(self, name):
         return [chunk.chunk_id for chunk in self.do(self.fs.chunks(self.do(self.fs.stat(name))))]
 
@@ -93,10 +90,29 @@ class ExcerptTests(RightsCase):
         self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
 
     def test_compose(self):
-        """Only a range that leaves its bucket gets a chunk of its own."""
-        for name, length in ("open/a", len(EXCERPT)), ("box/b", len(WHOLE)):
-            self.do(self.fs.copy(Source("box/whole", offset=7, length=len(EXCERPT)), name))
-            self.assertEqual((self.do(self.fs.read(name)), self.stored_bytes(name)), (EXCERPT, length))
+        """A range shares the chunks of its source, also in another bucket.  Its reader gets a grant for the range."""
+        self.do(self.fs.copy(Source("box/whole", offset=7, length=len(EXCERPT)), "open/a"))
+        self.assertEqual(self.chunk_ids("open/a"), self.chunk_ids("box/whole"))
+        s3 = self.ann(statement("GetObject", "open/*"))
+        fs = self.direct(self.login)
+        (chunk,) = self.do(fs.chunks(self.do(fs.stat("open/a"))))
+        self.assertEqual(window_of(chunk.grant, 0), (7, 7 + len(EXCERPT)))
+        self.assertEqual(self.do(fs.read("open/a")), EXCERPT)
+        self.assertEqual(s3.get_object(Bucket="open", Key="a")["Body"].read(), EXCERPT)
+
+    def test_chunk_server_of_the_last_release(self):
+        """It would refuse a partial grant, so its chunks get whole ones until it is upgraded."""
+        self.do(self.fs.copy(Source("box/whole", offset=7), "open/a"))
+        self.ann(statement("GetObject", "open/*"))
+        fs = self.direct(self.login)
+        locate = Roster.locate
+        for level, start in (LEVEL_9, 0), (LEVEL_10, 7):
+            self.patch(
+                Roster, "locate", lambda roster, node, peer, at=level: locate(roster, node, evolve(peer, level=at))
+            )
+            self.cluster.world.run_until(self.cluster.sleep(2), 10)  # for the next heartbeats
+            (chunk,) = self.do(fs.chunks(self.do(fs.stat("open/a"))))
+            self.assertEqual(window_of(chunk.grant, 0).start, start)
 
     def test_properties(self):
         """An excerpt has those of its source, except the ones that describe the source's bytes."""
@@ -121,33 +137,4 @@ class ExcerptTests(RightsCase):
         version_id = self.s3.put_object(**BOX, Key="v", Body=WHOLE)["VersionId"]
         self.s3.put_object(**BOX, Key="v", Body=bytes(100))
         self.copy_range({"Key": "v", "VersionId": version_id}, 7, 17)
-        self.assertEqual((self.do(self.fs.read("open/a")), self.stored_bytes("open/a")), (EXCERPT, len(EXCERPT)))
-
-    def test_whole_parts(self):
-        """A range of whole parts shares their chunks, also those of a former version.  One that cuts a part gets its
-        own.
-        """
-        self.s3.put_bucket_versioning(**BOX, VersioningConfiguration={"Status": "Enabled"})
-        upload = self.do(self.fs.multipart.begin("box/v"))
-        parts = [self.do(self.fs.multipart.upload_part(upload, number, WHOLE)) for number in (1, 2, 3, 4)]
-        self.do(self.fs.multipart.complete(upload, parts))
-        source = {"Key": "v", "VersionId": self.s3.head_object(**BOX, Key="v")["VersionId"]}
-        original = self.chunk_ids("box/v")
-        self.s3.put_object(**BOX, Key="v", Body=bytes(100))
-
-        size = len(WHOLE)
-        for start, end, shared in (size, 3 * size, original[1:3]), (size + 1, 3 * size, []), (size, 3 * size - 1, []):
-            self.copy_range(source, start, end - 1)
-            self.assertEqual(self.do(self.fs.read("open/a")), (4 * WHOLE)[start:end])
-            self.assertEqual([each for each in self.chunk_ids("open/a") if each in original], shared)
-
-    def test_memory(self):
-        """The bytes of a long range count against the gateway's memory."""
-        content = WHOLE * (MAX_MEDIUM // len(WHOLE) + 2)
-        self.do(self.fs.upload(content, "box/long"))
-        held = []
-        hold_body = Share.hold_body
-        self.patch(Share, "hold_body", lambda *given, **named: held.append(given[1]) or hold_body(*given, **named))
-        self.copy_range({"Key": "long"}, 1, len(content) - 1)
-        self.assertGreater(max(held, default=0), MAX_MEDIUM // 2)
-        self.assertEqual(self.do(self.fs.read("open/a")), content[1:])
+        self.assertEqual(self.do(self.fs.read("open/a")), EXCERPT)

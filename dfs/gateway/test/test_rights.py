@@ -132,9 +132,9 @@ class ConditionTests(RightsCase):
 
     def test_links_behind_an_unknown_proxy(self):
         """A link has the address of the page that asked for it, or is left for the page to complete."""
-        console = self.console(self.keys)
         for page, start in ({"Origin": "https://s3.example.org"}, "https://s3.example.org/_share/"), ({}, "/_share/"):
-            answer = console("POST share", {"name": "box/a", "seconds": 60}, page | {"X-Forwarded-Proto": "https"})
+            console = self.console(self.keys, page | {"X-Forwarded-Proto": "https"})
+            answer = console("POST share", {"name": "box/a", "seconds": 60})
             self.assertIn(f'"link": "{start}'.encode(), answer.content)
 
     def test_every_front_end(self):

@@ -214,6 +214,11 @@ class DeliveryTests(SynchronousTestCase):
         self.assertEqual(delivery.deliver(NotifyTarget(command, True), HOSTILE), "")
         self.assertEqual(path.read_text(), f"{HOSTILE['message']}\nbegan {HOSTILE['message']}\n")
 
+    def test_command_and_systemd(self):
+        """A command does not get the service's socket, on which podman would declare itself the service's process."""
+        self.patch(delivery.os, "environ", {"NOTIFY_SOCKET": "/none"})
+        self.assertEqual(delivery.deliver(NotifyTarget('test -z "$NOTIFY_SOCKET"', True), HOSTILE), "")
+
     def test_failing_command(self):
         """Its exit code and its words are kept; one that hangs is ended."""
         failure = delivery.deliver(NotifyTarget("echo no mail >&2; exit 3", True), HOSTILE)
