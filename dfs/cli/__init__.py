@@ -8,7 +8,7 @@
   :mod:`~dfs.cli.complete`: what the Tab key offers;
 - :mod:`~dfs.cli.connect`: which cluster is meant; :mod:`~dfs.cli.run`: a command on the reactor;
 - :mod:`~dfs.cli.output`, :mod:`~dfs.cli.waiting`, :mod:`~dfs.cli.errors`: what people and scripts are told;
-  :mod:`~dfs.cli.confirm`: what they are asked;
+  :mod:`~dfs.cli.confirm`: what they are asked; :mod:`~dfs.cli.terminal`: escapes what would instruct a terminal;
 - :mod:`~dfs.cli.serve`: `dfs serve`, invite and retire; :mod:`~dfs.cli.first_key`: an S3 key from the environment;
   :mod:`~dfs.cli.environment_marks`: takes back what earlier variables opened;
   :mod:`~dfs.cli.minio_environment`, :mod:`~dfs.cli.minio_command`: the variables and the command of a MinIO container;

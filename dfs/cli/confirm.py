@@ -7,6 +7,7 @@ import sys
 
 from dfs.cli.command import Parser
 from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.output import printable
 from dfs.runtime.interfaces import Runtime
 
 
@@ -24,6 +25,12 @@ async def confirm(options: argparse.Namespace, runtime: Runtime, consequence: st
         raise UsageError(f"{consequence}; nothing was changed", "add --yes to go ahead")
     if not await says_yes(f"dfs: {consequence}. Go ahead?", runtime):
         raise CommandFailed("nothing was changed")
+
+
+async def confirm_sentences(options: argparse.Namespace, runtime: Runtime, sentences: str) -> None:
+    """As :func:`confirm`, for what dfs.client.consequences has found.  With "" nothing is asked."""
+    if sentences:
+        await confirm(options, runtime, printable(sentences[0].lower() + sentences[1:].removesuffix(".")))
 
 
 async def says_yes(question: str, runtime: Runtime) -> bool:

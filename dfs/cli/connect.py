@@ -8,7 +8,8 @@ import json
 import os
 import shlex
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from dfs.cli.errors import CommandFailed
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from dfs.runtime.interfaces import Runtime
 
 LOCK_FILE = "starting.lock"
+MAX_OTHER_CLUSTERS = 3
 
 
 def flag(options: argparse.Namespace, setting: Setting[Any]) -> str | None:
@@ -223,6 +225,26 @@ def meta_addresses(
         start = shlex.join(["dfs", "cluster", "up", *where])
         raise CommandFailed(f"the cluster in {folder} is stopped", f"start it with `{start}`", 5)
     return addresses
+
+
+@contextmanager
+def naming_other_clusters(addresses: list[str]) -> Iterator[None]:
+    """If the default cluster is at these addresses and does not answer, name the user's others in the error's hint."""
+    from dfs.client import logins
+    from dfs.client.errors import Unavailable
+
+    try:
+        yield
+    except Unavailable as error:
+        is_default = False
+        with suppress(SettingError):  # then the addresses come from elsewhere
+            is_default = logins.addresses_of(logins.default()) == addresses
+        others = [login.meta for login in logins.saved().values() if not set(login.meta) <= set(addresses)]
+        if is_default and others:
+            flags = " or ".join(f"`--meta {shlex.quote(','.join(each))}`" for each in others[:MAX_OTHER_CLUSTERS])
+            advice = f"If you meant another cluster that you have a login for, add {flags}"
+            error.hint = ". ".join(filter(None, (error.hint.removesuffix("."), advice)))
+        raise
 
 
 def is_served_disk(folder: str) -> bool:

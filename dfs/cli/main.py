@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from dfs.cli.command import Command
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse, short_help
+from dfs.cli.terminal import guarded
 
 if TYPE_CHECKING:
     from dfs.cli.output import Bar
@@ -45,7 +46,7 @@ async def call(options: argparse.Namespace, **offered: Any) -> int:
 
 async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     """Run the chosen command.  The cluster is looked for only if the command asks for it."""
-    from dfs.cli.connect import folder_login, meta_addresses, open_client
+    from dfs.cli.connect import folder_login, meta_addresses, naming_other_clusters, open_client
     from dfs.cli.waiting import explained
     from dfs.runtime.errors import OtherUsersFolder
     from dfs.runtime.options import META, PATIENCE
@@ -55,6 +56,7 @@ async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime,
     async with AsyncExitStack() as stack:
         if wanted & {"addresses", "client", "monitor"}:
             addresses = offered["addresses"] = meta_addresses(options, settings, META)
+            stack.enter_context(naming_other_clusters(addresses))
         if wanted & {"client", "monitor"}:
             client = open_client(addresses, settings, runtime, folder_login(options, addresses))
             offered.update(client=client, monitor=client.monitor)
@@ -108,6 +110,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     from dfs.cli.run import exit_code_of, flush, run_command
     from dfs.runtime.real import real_runtime
 
+    sys.stdout, sys.stderr = guarded(sys.stdout), guarded(sys.stderr)  # after the help, which may have colours
     if not gc.isenabled():  # see dfs.cli.entry
         gc.freeze()
         gc.enable()

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from typing import Any, TextIO
 
+from dfs.cli.terminal import CARRIAGE_RETURN
 from dfs.client.progress import Progress
 from dfs.runtime.units import SIZES, format_duration, format_size
 
@@ -83,7 +84,8 @@ class Bar:
             return
         self._drawn = now
         line = f"{self._label}  {text()}"[: columns(self._stream) - 1]
-        self._stream.write("\r" + line.ljust(self._width))
+        self._stream.write(CARRIAGE_RETURN)
+        self._stream.write(line.ljust(self._width))
         self._stream.flush()
         self._width = len(line)
 

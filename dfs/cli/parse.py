@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from collections.abc import Iterable, Sequence
 
 from dfs import __version__
@@ -66,7 +67,7 @@ def _choose(prog: str, name: str, commands: Sequence[Row | Action]) -> Row | Act
     from difflib import get_close_matches
 
     near = get_close_matches(name, known, 1)
-    there = [f"`{prog} {near[0]}`"] if near else []
+    there = [f"`{prog} {shlex.quote(near[0])}`"] if near else []
     if prog == "dfs" and name in OTHER_COMMANDS:
         there = [OTHER_COMMANDS[name]]
     elif prog == "dfs cluster" and name in ("start", "stop"):
@@ -74,10 +75,10 @@ def _choose(prog: str, name: str, commands: Sequence[Row | Action]) -> Row | Act
     elif prog != "dfs" and name in ("ls", "ps"):
         there = [f"`{prog} {'list' if 'list' in known else 'status'}`"]
     elif prog != "dfs" and not there:
-        raise _needs_action(prog, commands, f"there is no command `{prog} {name}`")
+        raise _needs_action(prog, commands, f"there is no command `{prog} {shlex.quote(name)}`")
     hint = f"did you mean {there[0]}? " if there else ""
     raise UsageError(
-        f"there is no command `{prog} {name}`", f"{hint}{prog} --help{' all' * (prog == 'dfs')} lists them"
+        f"there is no command `{prog} {shlex.quote(name)}`", f"{hint}{prog} --help{' all' * (prog == 'dfs')} lists them"
     )
 
 

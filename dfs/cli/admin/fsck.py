@@ -6,6 +6,7 @@ Exit codes: 0 all is whole, 1 copies are missing, 6 something is lost or not wha
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -197,7 +198,7 @@ def advice(report: Report, prefix: str, repaired: bool) -> str:
     if damages[Damage.CORRUPT] or damages[Damage.MISSING]:
         if repaired:
             return "next: the bad replicas were reported and are being replaced; run the same command again in a while"
-        chosen = f" --prefix {prefix}" if prefix else ""
+        chosen = f" --prefix {shlex.quote(prefix)}" if prefix else ""
         return f"next: dfs fsck --repair{chosen}"
     if CORRUPT.intersection(damages):
         return "next: keep the metadata servers' folders as they are, and report this bug: the metadata is inconsistent"

@@ -79,7 +79,7 @@ async def init(options: argparse.Namespace, runtime: Runtime, say: Callable[[str
         print_json({"key_file": path, "cluster_id": cluster_id})
         return 0
     say(f"wrote the key of cluster {cluster_id} to {path}; keep it secret: who has it can run servers of the cluster")
-    say(STEPS.format(key=path))
+    say(STEPS.format(key=shlex.quote(path)))
     return 0
 
 
@@ -105,11 +105,14 @@ def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
         return 0
     copies = "\n".join(
         COPY.format(
-            place=shlex.quote(os.path.join(folder, host)), host=host, address=f"[{host}]" if ":" in host else host
+            place=shlex.quote(os.path.join(folder, host)),
+            host=shlex.quote(host),
+            address=shlex.quote(f"[{host}]" if ":" in host else host),
         )
         for host in hosts
     )
-    say(INSTALL.format(folder=folder, program=sys.prefix, copies=copies, meta=",".join(meta), key=path))
+    addresses = shlex.quote(",".join(meta))
+    say(INSTALL.format(folder=folder, program=sys.prefix, copies=copies, meta=addresses, key=path))
     if settings:
         say(f"The units have these settings: {', '.join(settings)}.")
     if len(hosts) < 3 and "DFS_REPLICATION" not in settings:

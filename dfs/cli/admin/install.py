@@ -63,9 +63,15 @@ systemctl enable --now {units}
 def quoted(word: str, is_argument: bool = True) -> str:
     """Quote a word for a systemd unit file; see systemd.syntax(7).  Only the arguments of ExecStart expand
     variables."""
-    text = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("\n", "\\n")
+    text = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
+    text = "".join(each if each.isprintable() else _escaped(each) for each in text)
     text = text.replace("$", "$$") if is_argument else text
     return text if all(each.isalnum() or each in "/._-=:," for each in text) else f'"{text}"'
+
+
+def _escaped(character: str) -> str:
+    """systemd refuses a control character in a unit, and bytes that are not UTF-8."""
+    return "".join(f"\\x{byte:02x}" for byte in os.fsencode(character))
 
 
 def environment_lines(settings: Mapping[str, str]) -> str:
@@ -136,4 +142,4 @@ def write_folders(folder: str, hosts: list[str], key_file: str, settings: Mappin
             with open(os.path.join(place, name), "w", encoding="utf-8") as file:
                 file.write(text)
         with open(os.path.join(place, "install.sh"), "w", encoding="utf-8") as file:
-            file.write(SCRIPT.format(host=host, twistd=shlex.quote(twistd), units=" ".join(sorted(units))))
+            file.write(SCRIPT.format(host=host, twistd=shlex.quote(twistd), units=shlex.join(sorted(units))))

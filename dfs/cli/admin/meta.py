@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -57,7 +58,8 @@ async def add(membership: Membership, options: argparse.Namespace, report: Repor
     address = str(parse_address(options.address))
     found = await membership.let_in(name, address)
     if options.learner:
-        return document(found), f"{name} is a learner; when it has caught up: dfs meta promote --name {name}"
+        command = f"dfs meta promote --name {shlex.quote(name)}"
+        return document(found), f"{name} is a learner; when it has caught up: {command}"
     report(f"{name} is let in at {address}; it catches up")
     await membership.caught_up(name)
     found = await membership.promote(name)

@@ -5,6 +5,7 @@ buckets.
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 
 from dfs.cli import flags
@@ -31,7 +32,10 @@ async def add(client: Client, options: argparse.Namespace) -> int:
         raise UsageError(error.message, error.hint or "see dfs notify add --help") from error
     _show(await client.notify.list(), options)
     if options.name and not options.json:
-        print(f"`dfs notify events BUCKET --to {options.name}` sends it events; for S3 it is {arn_of(options.name)}")
+        print(
+            f"`dfs notify events BUCKET --to {shlex.quote(options.name)}` sends it events; "
+            f"for S3 it is {arn_of(options.name)}"
+        )
     elif not options.json:
         print("`dfs notify test` sends a test")
     return 0
@@ -144,8 +148,8 @@ def _show_events(number: int, delivery: Delivery) -> None:
         print(f"{target} never got the event of {printable(delivery.skipped.name)}, which was passed over")
     if delivery.stuck:
         print(f"{target} has not taken the event of {printable(delivery.stuck.name)}; later ones of that bucket wait")
-        typed = target if target[0].isalpha() else number  # another name may look like a number or a flag
-        print(f"fix the receiver, or pass over this event with `dfs notify skip {typed}`")
+        wanted = target if target[0].isalpha() else str(number)  # another name may look like a number or a flag
+        print(f"fix the receiver, or pass over this event with `dfs notify skip {shlex.quote(wanted)}`")
 
 
 def _shown(target: NotifyTarget) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from ipaddress import ip_address
 
 from attrs import asdict
@@ -27,7 +28,7 @@ async def group(client: Client, options: argparse.Namespace) -> int:
     if options.remove or options.detach:
         present = await users.group(name)
         for word in {*options.remove}.difference(present.members) | {*options.detach}.difference(present.policies):
-            raise UsageError(f"the group {name} does not have {word!r}", f"see `dfs user group {name}`")
+            raise UsageError(f"the group {name} does not have {word!r}", f"see `dfs user group {shlex.quote(name)}`")
     if _is_change(options):
         change = {"add": options.add, "drop": options.remove, "attach": options.policy, "detach": options.detach}
         await users.change_group(name, **change, disabled=options.disabled, create=bool(options.add or options.policy))

@@ -15,6 +15,7 @@ from dfs.cli import flags
 from dfs.cli.admin.status import leader_line, repair
 from dfs.cli.command import Command, Parser
 from dfs.cli.output import print_json, printable, table
+from dfs.cli.terminal import CLEAR_SCREEN
 from dfs.client.admin.monitor import Monitor, Snapshot
 from dfs.client.errors import Unavailable
 from dfs.health.words import in_order
@@ -22,7 +23,6 @@ from dfs.protocol.messages.metrics import BOUNDS, Metrics
 from dfs.runtime.concurrency import pause
 from dfs.runtime.units import format_duration, format_size
 
-CLEAR = "\x1b[H\x1b[J"
 ROUTINE = frozenset(
     ("Heartbeat", "ReportHealth", "ReportGateway", "GetStatus", "GetRedundancy", "GetOverview", "GetMetrics",
      "GetChunkMetrics", "ListUsage", "GetMembers", "GetCheckpoints", "GetUnderstood", "GetRoom", "GetAccess",
@@ -142,7 +142,8 @@ def show(snapshot: Snapshot, document: dict[str, Any]) -> str:
 def _draw(text: str, in_place: bool) -> None:
     if in_place:
         size = shutil.get_terminal_size()
-        print(CLEAR + "\n".join(line[: size.columns] for line in text.splitlines()[: size.lines - 1]))
+        sys.stdout.write(CLEAR_SCREEN)
+        print("\n".join(line[: size.columns] for line in text.splitlines()[: size.lines - 1]))
     else:
         print(text, end="\n\n")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import getpass
 import json
+import shlex
 import sys
 import time
 from typing import Any
@@ -70,7 +71,7 @@ def s3_exports(login: Login) -> str:
     keys = _given(
         ACCESS_KEY_ID=login.access_key_id, SECRET_ACCESS_KEY=login.secret_access_key, SESSION_TOKEN=login.session_token
     )
-    return "\n".join(f"export AWS_{name}={value}" for name, value in keys.items())
+    return "\n".join(shlex.join(["export", f"AWS_{name}={value}"]) for name, value in keys.items())
 
 
 async def _add(users: Users, options: argparse.Namespace) -> None:

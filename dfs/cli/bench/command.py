@@ -17,6 +17,7 @@ from dfs.cli.bench.machine import Machine, measure
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, show_time, table
+from dfs.cli.terminal import Control
 from dfs.client.api import Client, default_state_folder
 from dfs.client.upload.begin import PARALLEL as UPLOAD_PARALLEL
 from dfs.disk.real import RealDisk
@@ -65,7 +66,7 @@ async def bench(client: Client, options: argparse.Namespace, settings: Settings,
 
 
 def _show_progress(what: str) -> None:
-    sys.stderr.write(f"\r{f'measuring {what} ...' if what else '':40}" + ("" if what else "\r"))
+    sys.stderr.write(Control(f"\r{f'measuring {what} ...' if what else '':40}" + ("" if what else "\r")))
     sys.stderr.flush()
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 
 from attrs import evolve
 
@@ -93,7 +94,7 @@ async def _forgotten(client: Client, name: str) -> str:
     CommandFailed.
     """
     if any(info.name == name for info in await client.operator.nodes()):
-        hint = f"first `dfs node drain {name} --wait`, then `dfs node remove {name}`"
+        hint = f"first `dfs node drain {shlex.quote(name)} --wait`, then `dfs node remove {shlex.quote(name)}`"
         raise CommandFailed(f"{name} belongs to the cluster", hint, 2)
     return "The cluster has forgotten it"
 

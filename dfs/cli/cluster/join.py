@@ -4,6 +4,7 @@ majority.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Container
 
 from dfs.cli.cluster.config import Layout, Node
@@ -39,4 +40,6 @@ async def let_in_the_rest(layout: Layout, runtime: Runtime, stopped: Container[s
             try:
                 await let_in(client, node)
             except BadRequest as error:
-                raise CommandFailed(error.message, f"take it out here too: `dfs cluster remove {node.name}`") from error
+                raise CommandFailed(
+                    error.message, f"take it out here too: `dfs cluster remove {shlex.quote(node.name)}`"
+                ) from error

@@ -208,7 +208,7 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     say(f"store a file:  dfs {where} put FILE")
     say(f"stop it:       dfs cluster down {where}")
     if url:
-        say(S3_LINES.format(url=url, where=where))
+        say(S3_LINES.format(url=shlex.quote(url), where=where))
     elif not options.no_gateway:
         say(f"S3 and the web console need logins: `dfs {where} protect on`, then this command again")
     return 0
@@ -255,7 +255,9 @@ async def wait_serving(
         try:
             document = await status_document(runtime, addresses, layout.login())
         except VersionMismatch as error:
-            raise CommandFailed(error.message, f"first run `dfs cluster down --dir {layout.folder}`") from error
+            raise CommandFailed(
+                error.message, f"first run `dfs cluster down --dir {shlex.quote(layout.folder)}`"
+            ) from error
         except DFSError:
             document = {"leader": None, "meta": [], "chunk_servers": []}
 
@@ -274,7 +276,7 @@ async def wait_serving(
         await pause(runtime.reactor, POLL_INTERVAL)
     raise CommandFailed(
         f"the cluster does not serve after {SERVE_TIMEOUT:.0f} s: waiting for {', '.join(missing) or 'a leader'}",
-        f"see the logs: dfs cluster logs --dir {layout.folder}",
+        f"see the logs: dfs cluster logs --dir {shlex.quote(layout.folder)}",
         5,
     )
 
@@ -387,7 +389,9 @@ async def logs(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     nodes = [layout.named(options.node)] if options.node else list(layout.processes)
     files = [node.log for node in nodes if os.path.exists(node.log)]
     if not files:
-        raise CommandFailed("there is no log yet", f"start the cluster: dfs cluster up --dir {layout.folder}")
+        raise CommandFailed(
+            "there is no log yet", f"start the cluster: dfs cluster up --dir {shlex.quote(layout.folder)}"
+        )
     command = ["tail", "-n", str(options.lines), *(["-F"] if options.follow else []), "--", *files]
     sys.stdout.flush()
     process = subprocess.Popen(command)

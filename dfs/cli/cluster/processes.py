@@ -12,6 +12,7 @@ import ctypes
 import json
 import os
 import select
+import shlex
 import signal
 import subprocess
 import sys
@@ -208,7 +209,9 @@ def died(node: Node) -> CommandFailed:
     """Return the error for a node whose process ended while it started."""
     message = exit_message(node) or _silent_end(node)
     is_removed = any(word in message for word in REMOVED)
-    hint = f"take it off this list too: `dfs cluster remove {node.name}`" if is_removed else f"see {node.log}"
+    hint = (
+        f"take it off this list too: `dfs cluster remove {shlex.quote(node.name)}`" if is_removed else f"see {node.log}"
+    )
     return CommandFailed(f"{node.name} stopped while it started: {message}", hint)
 
 
@@ -232,7 +235,9 @@ def kill(node: Node) -> int:
     """Kill the node's process with SIGKILL, and return its pid.  Raises CommandFailed if it does not run."""
     pid = running_pid(node)
     if pid is None:
-        raise CommandFailed(f"{node.name} does not run", f"start it with `dfs cluster restart {node.name}`")
+        raise CommandFailed(
+            f"{node.name} does not run", f"start it with `dfs cluster restart {shlex.quote(node.name)}`"
+        )
     signal_and_wait([node], signal.SIGKILL, KILL_TIMEOUT)
     return pid
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -12,9 +13,11 @@ from attrs import asdict, astuple
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.confirm import confirm_sentences, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.files.find import is_file, nothing_below
 from dfs.cli.output import count, print_json, printable, table
+from dfs.client import consequences
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest, FileExists, FileNotFound
@@ -23,6 +26,7 @@ from dfs.client.folders import Folder, under
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Usage
 from dfs.protocol.messages.folders import PastUsage, top_folder
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
 MAX_DEPTH = 100  # levels that `dfs tree` shows
@@ -173,8 +177,8 @@ async def quota(client: Client, options: argparse.Namespace) -> int:
     return 0
 
 
-async def expire(client: Client, options: argparse.Namespace) -> int:
-    """`dfs expire`: show the rules of a folder, set one or remove one."""
+async def expire(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    """`dfs expire`: show the rules of a folder, set one or remove one.  Asks before it erases something at once."""
     folder = under(options.folder)
     if not folder or folder.startswith("/"):
         raise UsageError("name a folder, without a / in front", "as in `dfs expire logs/ --after 30d`")
@@ -187,11 +191,14 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
     if options.never:
         rules = without_expiry(former, folder, only=only)
         if not any(rule.prefix == folder and only in (None, rule.filter) for rule in former):
-            hint = f"`dfs expire {top_folder(folder)}` shows the rules"
+            hint = f"`dfs expire {shlex.quote(top_folder(folder))}` shows the rules"
             raise FileNotFound(f"{folder!r} has no rule of its own{' for these files' if only else ''}", hint)
     changes = options.after or options.versions_after
     if changes:
         rules = with_expiry(former, folder, options.after, options.versions_after, only)
+    if changes and not options.yes:  # counting may take long
+        erased = await consequences.of_expiry(client, former, rules, runtime.wall_time())
+        await confirm_sentences(options, runtime, erased)
     if changes or options.never:
         await client.folders.set_expiry(top_folder(folder), rules, former)
 
@@ -287,6 +294,7 @@ def _expire_flags(parser: Parser) -> None:
     add("--larger-than", type=flags.size, metavar="SIZE", help="only files above this size, such as 100MiB")
     add("--smaller-than", type=flags.size, metavar="SIZE", help="only files below this size")
     parser.add_argument("--dry-run", action="store_true", help="only count the files that would be deleted now")
+    yes_flag(parser)
 
 
 MKDIR = Command(make, _mkdir_flags)

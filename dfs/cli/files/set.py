@@ -47,7 +47,7 @@ async def set_properties(client: Client, options: argparse.Namespace) -> int:
     if options.json:
         print_json({"name": info.name, "file_id": info.file_id, "properties": properties_of(info)})
     else:
-        print(f"{printable(info.name)}: {', '.join(f'{k}={printable(v)}' for k, v in properties_of(info).items())}")
+        print(printable(f"{info.name}: {', '.join(f'{k}={v}' for k, v in properties_of(info).items())}"))
     return 0
 
 

@@ -9,15 +9,16 @@ from typing import Any
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
-from dfs.cli.confirm import confirm, yes_flag
+from dfs.cli.confirm import confirm_sentences, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.history.shared import known_folder, lock_document, lock_text, report
 from dfs.cli.output import print_json, printable, table
 from dfs.cli.output import show_time as utc_time
+from dfs.client import consequences
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
-from dfs.client.past.history import erases_left_snapshots, milliseconds
+from dfs.client.past.history import milliseconds
 from dfs.client.past.times import show_time
 from dfs.protocol.messages.folders import FolderInfo, HistorySettings, Schedule
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
@@ -87,23 +88,13 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
 
 
 async def schedule(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    """`dfs snapshot schedule`: change the schedules of a bucket, or the default.  Asks before a change that involves
-    the default keeps fewer snapshots.
-    """
+    """`dfs snapshot schedule`: change the schedules of a bucket, or the default.  Asks before it erases snapshots."""
     folder = options.folder
     info = await known_folder(client, folder)
     former = info.history.schedules
     default = (info.default_history or HistorySettings()).schedules
     schedules = default if options.default else _changed(former, options)
-
-    counts = {each.every_ms: each.count for each in former}
-    is_fewer = any(each.count < counts.get(each.every_ms, 0) for each in schedules)
-    involves_default = options.default or not folder
-    if involves_default and is_fewer:
-        where = printable(folder) or "every bucket that inherits the schedule"
-        await confirm(options, runtime, f"keeping fewer snapshots erases the oldest ones of {where}")
-    elif involves_default and (losers := await _losing_left_snapshots(client, folder, schedules, former)):
-        await confirm(options, runtime, f"this erases the oldest snapshots that a former schedule took of {losers}")
+    await confirm_sentences(options, runtime, await consequences.of_schedules(client, folder, schedules))
 
     if options.default:
         await client.history.use_default(folder, keep=False)
@@ -112,24 +103,6 @@ async def schedule(client: Client, options: argparse.Namespace, runtime: Runtime
     whose = printable(folder) or "every bucket without a schedule of its own"
     message = f"snapshots of {whose}: {schedules_text(schedules)}{shared.INHERITED * options.default}"
     return report(options, message, folder=folder or "/", schedules=schedules_document(schedules))
-
-
-async def _losing_left_snapshots(
-    client: Client, folder: str, wanted: Sequence[Schedule], former: Sequence[Schedule]
-) -> str:
-    """Name the buckets in which the wanted schedules would erase snapshots of an ended one, or return "".
-
-    :param folder: a bucket, or "" for all that inherit their schedules.
-    """
-    if {each.every_ms for each in wanted} <= {each.every_ms for each in former}:
-        return ""
-    losers = []
-    for bucket in [folder] if folder else [each.folder async for each in client.folders.usage() if each.folder]:
-        if not erases_left_snapshots(wanted, former, await client.history.snapshots(bucket)):
-            continue
-        if folder or (await client.folders.info(bucket)).settings.history.inherits_schedules:
-            losers.append(printable(bucket))
-    return ", ".join(losers)
 
 
 def _changed(former: Sequence[Schedule], options: argparse.Namespace) -> tuple[Schedule, ...]:

@@ -8,7 +8,7 @@ from attrs import asdict
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
-from dfs.cli.confirm import confirm, yes_flag
+from dfs.cli.confirm import confirm, confirm_sentences, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.files.past import TIMES
 from dfs.cli.history import shared
@@ -18,6 +18,7 @@ from dfs.cli.history.snapshots import schedules_document, schedules_in_force_tex
 from dfs.cli.history.versions import STATES
 from dfs.cli.output import count, printable, table
 from dfs.cli.output import show_time as utc_time
+from dfs.client import consequences
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.past.times import show_time
@@ -106,12 +107,10 @@ async def change(client: Client, options: argparse.Namespace, runtime: Runtime) 
     """
     folder = options.folder
     info = await known_folder(client, folder)
-    window = info.history.window_ms / 1000
     keep = (info.default_history or HistorySettings()).window_ms / 1000 if options.default else options.keep
-    if keep is not None and keep < window:
-        where = "" if folder else " in every bucket that inherits it"
-        consequence = f"history is kept for {format_duration(window)}; less erases older files{where}"
-        await confirm(options, runtime, consequence)
+    if keep is not None and (erased := consequences.of_window(info, keep)):
+        where = "" if folder else " That holds for every bucket that inherits it."
+        await confirm_sentences(options, runtime, erased + where)
 
     if options.keep is not None or options.feed is not None:
         await client.history.configure(folder, keep=options.keep, feed=options.feed)

@@ -39,11 +39,11 @@ def read_key(path: str) -> BackupKey:
         raise CommandFailed(f"{path}: {error.message}", error.hint, 2) from None
 
 
-def make_key_file(path: str, key: str, target: Target | None, runtime: Runtime) -> None:
+def make_key_file(path: str, key: str, cluster: str, target: Target | None, runtime: Runtime) -> None:
     """Write a key to a new file, with notes on its use.  Raises CommandFailed."""
     try:
         with open(path, "x", encoding="utf-8", opener=partial(os.open, mode=0o600)) as file:
-            file.write(key_text(key, runtime.wall_time(), target, os.path.basename(path)))
+            file.write(key_text(key, cluster, runtime.wall_time(), target, os.path.basename(path)))
             file.flush()
             os.fsync(file.fileno())
     except OSError as error:

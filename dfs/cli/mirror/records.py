@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 from collections.abc import Callable
 from typing import Any
 
@@ -20,7 +21,7 @@ from dfs.cli.mirror.targets import accept, check_buckets, given_flags, parse_buc
 from dfs.cli.output import count, print_json, printable
 from dfs.client.admin.mirror_records import ALARM_AFTER
 from dfs.client.api import Client
-from dfs.client.backup.key_text import KEY_FILE
+from dfs.client.backup.key_text import KEY_FILE, cluster_title
 from dfs.client.backup.stored_targets import Target, cannot_encrypt
 from dfs.client.errors import BadRequest, FileExists, FileNotFound, Forbidden
 from dfs.health.words import shell_word
@@ -83,7 +84,7 @@ async def _make_key(client: Client, options: argparse.Namespace, path: str, runt
     target = target_of(options, Target(options.to)) if options.to else None
     if target and can_ask(options):  # so that nobody copies a key for a mistyped target
         await client.mirrors.test_target(target)
-    make_key_file(path, key, target, runtime)
+    make_key_file(path, key, cluster_title(await client.monitor.health(counts=False)), target, runtime)
     if can_ask(options):
         try:
             await ask_to_keep(key, path, runtime)
@@ -94,6 +95,7 @@ async def _make_key(client: Client, options: argparse.Namespace, path: str, runt
 
 async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     await check_buckets(client, options.leave_out)
+    await client.mirrors.check_new_name(options.name)
     path = await _key_file(client, options)
     if is_new := not os.path.lexists(path):  # a mirror that goes on after a restore keeps its key
         await _make_key(client, options, path, runtime)  # the key is on disk before the cluster uses it
@@ -144,7 +146,7 @@ async def exempt(client: Client, options: argparse.Namespace) -> int:
     lines = [f"{folder_title(bucket)}: {what}"]
     word = shell_word(bucket or "/")
     for each in await client.mirrors.list():
-        change = f"dfs mirror change {each.name}"
+        change = f"dfs mirror change {shlex.quote(each.name)}"
         if options.off and bucket in each.left_out:
             lines.append(f"The mirror {each.name} still leaves it out; `{change} --include {word}` changes that.")
         elif not options.off and each.folder == ALL_BUCKETS and bucket not in each.left_out:

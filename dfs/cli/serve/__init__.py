@@ -15,7 +15,8 @@
 The systemd service:
 
 - :mod:`~dfs.cli.serve.install`: the steps that install or change it;
-- :mod:`~dfs.cli.serve.unit`, :mod:`~dfs.cli.serve.unit_syntax`: what its files say, and how a change edits them;
+- :mod:`~dfs.cli.serve.unit`, :mod:`~dfs.cli.serve.unit_syntax`: how a change edits its files;
+- :mod:`~dfs.cli.serve.effect`: asks systemd what those files put into effect;
 - :mod:`~dfs.cli.serve.systemd`: starts it, and waits until it serves;
 - :mod:`~dfs.cli.serve.accounts`: the user that it runs as, and the login and the PATH of its owner.
 """

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pwd
 import shlex
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Sequence
@@ -12,6 +13,7 @@ from contextlib import suppress
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import systemd
+from dfs.cli.sudo import program
 from dfs.client.logins import ADMIN_FILE, Login
 from dfs.runtime.disk_names import DISK_FILE
 from dfs.serve.record import KEY_FILES, RECORD_FILES
@@ -20,6 +22,9 @@ USER = "dfs"
 HOME = "/var/lib/dfs"
 ADD_USER = ("useradd", "--system", "--create-home", f"--home-dir={HOME}", "--shell=/usr/sbin/nologin", USER)
 LINK = "/usr/local/bin/dfs"
+LINK_FOR_SUDO = "/usr/bin/dfs"
+"""The sudo of RHEL, Rocky and Alma does not look in /usr/local/bin."""
+
 LOG_IN = (
     "from dfs.cli.serve.announcer import log_in; from dfs.client.logins import Login; "
     "print(log_in(Login.parse(input())))"
@@ -58,28 +63,36 @@ def log_in_as(user: pwd.struct_passwd, login: Login) -> bool:
     if done.returncode or (done.stdout != "True\n" and done.stderr):
         reason = done.stderr.strip().rpartition("\n")[2].removeprefix("dfs: ")
         raise CommandFailed(f"{user.pw_name} is not logged in: {reason}")
+    sys.stderr.write(done.stderr)
     return done.stdout == "True\n"
-
-
-def program() -> str:
-    """The path of the command `dfs` that belongs to this interpreter."""
-    return os.path.join(os.path.dirname(sys.executable), "dfs")
 
 
 def link_program() -> None:
     """Put `dfs` on the PATH of all users, and of sudo.  Another program of that name stays.  Raises CommandFailed."""
     if not os.path.exists(program()):  # pip has installed it without a virtual environment, and so on a PATH
         return
+    _link(LINK)
+    if shutil.which("sudo") and not _sudo_finds_dfs():
+        _link(LINK_FOR_SUDO)
+
+
+def _sudo_finds_dfs() -> bool:
+    """Ask sudo, which has a PATH of its own.  Root needs no password for that."""
+    return subprocess.run(["sudo", "-n", "-l", "dfs"], capture_output=True, check=False).returncode == 0
+
+
+def _link(link: str) -> None:
     try:
-        if os.path.islink(LINK) and not os.path.exists(LINK):  # of an installation that was removed
-            os.unlink(LINK)
-        if not os.path.exists(LINK):
-            os.symlink(program(), LINK)
+        if os.path.islink(link) and not os.path.exists(link):  # of an installation that was removed
+            os.unlink(link)
+        if not os.path.exists(link):
+            os.symlink(program(), link)
     except OSError as error:
-        raise CommandFailed(f"cannot make the link {LINK}: {error.strerror}") from error
-    if not os.path.samefile(LINK, program()):
-        cure = shlex.join(["sudo", "ln", "-sf", program(), LINK])
-        raise CommandFailed(f"{LINK} is another program, and stays; `{cure}` replaces it")
+        message = f"cannot make the link {link}: {error.strerror}. Type {shlex.quote(program())} for `dfs`"
+        raise CommandFailed(message) from error
+    if not os.path.samefile(link, program()):
+        cure = shlex.join(["sudo", "ln", "-sf", program(), link])
+        raise CommandFailed(f"{link} is another program, and stays; `{cure}` replaces it")
 
 
 # ---- the user of the service

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable
 
@@ -9,7 +10,7 @@ from dfs.cli.connect import save_admin
 from dfs.cli.environment_marks import Marks
 from dfs.cli.first_key import FirstKey
 from dfs.cli.output import print_json
-from dfs.cli.serve import welcome
+from dfs.cli.serve import systemd, welcome
 from dfs.cli.serve.key_file import InheritedFile
 from dfs.client import logins
 from dfs.client.api import connect
@@ -17,6 +18,7 @@ from dfs.client.errors import DFSError, LocalFileError, Unavailable
 from dfs.client.importing.transient import note_transient
 from dfs.client.logins import Login
 from dfs.health import Health
+from dfs.protocol.connecting.greeting import greet
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.runtime.container import has_private_network
@@ -29,23 +31,42 @@ from dfs.serve.machine import Machine
 from dfs.serve.outage_report import STUCK_AFTER
 from dfs.serve.reconciler import Reconciler, View
 from dfs.serve.servers import GATEWAY, Servers
+from dfs.serve.system import SERVED
 
 COUNT_TIMEOUT = 4.0
 """Seconds after which a start is announced although the leader has not counted the chunks yet."""
 
 NOTE_TIMEOUT = 10.0
+TAKEN_OVER = "your commands now use this cluster, because the one that you served before does not run"
 
 
-def log_in(login: Login) -> bool:
-    """Save admin's login for this user. Returns whether commands find this cluster without --dir. Blocks."""
+def log_in(login: Login, is_attended: bool = True) -> bool:
+    """Save admin's login for this user. Returns whether commands find this cluster without --dir. Blocks.
+
+    A cluster that is new to this user takes the place of a default that the user has stopped, such as a first trial.
+
+    :param is_attended: the user has just started the cluster by hand, so it takes that place even if it is not new.  At
+        a boot it must not, because the default cluster may only be slower to start.
+    """
+    may_take_over = is_attended or not os.path.exists(logins.path_of(login.cluster))
     save_admin(login)
     default = logins.default()
-    if default is None:
+    if default is None or (may_take_over and default.cluster != login.cluster and _is_stopped_here(default)):
+        former = default
+        default = logins.read(logins.path_of(login.cluster)) or login  # a login from `dfs login` stays
         try:
-            logins.make_default(login)
+            logins.make_default(default)
         except (OSError, LocalFileError):  # save_admin has said so
             return False
-    return default is None or (default.cluster == login.cluster and default.key < FIRST_USER_KEY)
+        if former is not None:
+            print(f"dfs: {TAKEN_OVER}", file=sys.stderr, flush=True)
+    return default.cluster == login.cluster and default.key < FIRST_USER_KEY
+
+
+def _is_stopped_here(login: Login) -> bool:
+    """Whether this user has served the login's cluster on this machine, and none of its members answers.  Blocks."""
+    is_own = login.cluster.hex() in mounts.remembered(SERVED)
+    return is_own and all(greet(login.cluster, address) is None for address in login.meta)
 
 
 class Announcer:
@@ -143,8 +164,9 @@ class Announcer:
         systems = [disk.contents.file_system for disk in machine.disks if disk.contents and disk.is_present]
         roots = {each.mount: each.root for each in systems}
         if (login, paths, roots) != self._saved:
+            is_attended = self._saved is None and sys.stderr.isatty()
             self._saved = login, paths, roots
-            self._is_default = await self._runtime.threads.run(log_in, login)
+            self._is_default = await self._runtime.threads.run(log_in, login, is_attended)
             await self._runtime.threads.run(mounts.remember, paths)
             await self._runtime.threads.run(mounts.remember, roots, mounts.ROOTS)
 
@@ -176,3 +198,4 @@ class Announcer:
             health = welcome.for_small_machine(health, machine.shown_host)
             print("\n".join(welcome.lines(urls, cluster, health, scheme, is_inner)))
         sys.stdout.flush()
+        systemd.tell_serving(f"S3 is served at {' and '.join(urls)}")

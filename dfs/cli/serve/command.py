@@ -29,12 +29,13 @@ from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, de
 from dfs.cli.serve.memory_limit import disk_key_warning, gateway_memory, index_memory
 from dfs.cli.serve.unit import DISK, Change, Unit
 from dfs.cli.sigterm import expect_sigterm
-from dfs.cli.sudo import become_service_user
+from dfs.cli.sudo import OWN_VARIABLES, become_service_user
 from dfs.codec.text import NotText, pasted, read_line
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
 from dfs.protocol.connecting import floor
 from dfs.protocol.messages import MAX_PEERS
+from dfs.runtime import own_hosts
 from dfs.runtime.address import (
     HOST,
     Address,
@@ -76,7 +77,6 @@ from dfs.serve.service import Service
 
 TRASH_DEFAULT = "7d"
 MAX_HOST = 58  # with a port it is the name of a gateway
-OWN_VARIABLES = "DFS_", "MINIO_"
 NO_INVITATION = "give the line that `dfs invite` prints on a machine of the cluster"
 NO_DISK = "name the folder of each disk", "as in `dfs serve ./data` or `dfs serve /mnt/disk*`"
 EXAMPLES = """examples:
@@ -452,6 +452,8 @@ def _prepare(options: argparse.Namespace) -> None:
         elif options.disk_keys and not options.witness and (warning := disk_key_warning(*shape)):
             _log(settings[LOG_FORMAT] == "json", warning)
 
+        if options.advertise:
+            own_hosts.publish(own_hosts.of_flags(options.advertise, options.address or ""))
         options.key_file = KeyFile()
         options.ready_file = InheritedFile()
         if options.disk_keys:
@@ -577,13 +579,9 @@ def _check_address(options: argparse.Namespace) -> None:
 
 async def _warn_of_advertised(options: argparse.Namespace, runtime: Runtime, log: Callable[[str], None]) -> None:
     """Warn if --advertise does not name this machine.  That is no error: a VPN may come late, or a router forward."""
-    if not options.advertise:
-        return
-    given = str(Address(options.advertise, network.PEER_PORT))
-    found = [given] if parse_address(given).is_ip else await network.look_up([given], runtime)
-    if all(network.why_not_free(Address(parse_address(each).host, 0)) for each in found):
-        problem = "is not an address of this machine now" if found else "cannot be looked up now"
-        log(f"--advertise {options.advertise} {problem}; dfs serves as soon as it leads here, as when a VPN is up")
+    if options.advertise and await network.lacks(options.advertise, runtime, network.why_not_free):
+        effect = "other machines reach this one as soon as it leads here, as when a VPN is up"
+        log(f"--advertise {options.advertise} is not an address of this machine now; {effect}")
 
 
 async def _install(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
@@ -637,7 +635,7 @@ def _options_of(service: Unit, parser: Parser) -> tuple[argparse.Namespace, Sett
     for name in [name for name in os.environ if name.startswith("MINIO_")]:
         del os.environ[name]
     os.environ.update({name: text for name, text in service.environment().items() if name.startswith(OWN_VARIABLES)})
-    folder = service.value("WorkingDirectory").removeprefix("-")
+    folder = service.effect.folder
     os.chdir(folder if os.path.isdir(folder) else "/")
 
     try:

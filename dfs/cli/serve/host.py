@@ -30,6 +30,7 @@ from typing import Any, NoReturn
 from attrs import define, evolve, field
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.logger import LogEvent, Logger, LogLevel, formatEvent, globalLogBeginner
+from twisted.python.failure import Failure
 
 from dfs.cli.serve.ports import send_ports
 from dfs.disk.errors import DiskError
@@ -198,8 +199,11 @@ class HostedServer:
 
     def _stop(self) -> None:
         stopping = maybeDeferred(self._service.stopService if self._service else lambda: None)
-        stopping = stopping.addErrback(lambda failure: _log.failure("the stop failed", failure))
-        self._stopping = stopping.addCallback(lambda _: self._on_stopped(self))
+        self._stopping = stopping.addErrback(self._stop_failed).addCallback(lambda _: self._on_stopped(self))
+
+    def _stop_failed(self, failure: Failure) -> None:
+        self.has_failed = True
+        _log.failure("the stop failed", failure)
 
     def _give_up(self) -> None:
         self.has_failed = True

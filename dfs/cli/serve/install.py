@@ -1,7 +1,7 @@
 """`dfs serve --install` and `dfs disk add`: install the systemd service, or change it.
 
 The cluster is made or joined first. So the unit holds no invitation, and it never makes a new cluster, whatever is
-mounted when it starts. The command succeeds only when the service has printed its start.  If the service ends instead,
+mounted when it starts. The command succeeds only when the service tells systemd that it serves.  If it ends instead,
 its files are put back, because the next change would start from the one that does not work.
 """
 
@@ -18,6 +18,7 @@ from contextlib import contextmanager
 
 from attrs import evolve, frozen
 
+from dfs.cli import sudo
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, printable
 from dfs.cli.serve import accounts, invite, systemd, unit
@@ -77,8 +78,9 @@ def plan(change: Change, takes_value: TakesValue, is_disk_add: bool) -> Plan:
         hint = "start `dfs serve` with the new folder as well; `dfs manual grow add-a-disk` has the steps"
         raise CommandFailed("dfs is not installed as a service on this machine", hint, 2)
     if os.geteuid() != 0:
-        words = ["sudo", accounts.program() if shutil.which("dfs") != accounts.LINK else "dfs", *sys.argv[1:]]
-        again = "the same command with sudo" if "--join" in " ".join(words) else f"`{shlex.join(words)}`"
+        again = f"`{shlex.join([*sudo.dfs_as(), *sys.argv[1:]])}`"
+        if "--join" in " ".join(sys.argv):  # the invitation is a secret
+            again = f"the same command with `{shlex.join(sudo.dfs_as())}` in the place of `dfs`"
         raise CommandFailed("only root can install or change the service", f"run {again}", 7)
     if shutil.which("systemctl") is None:
         hint = "have its service manager run `dfs serve --existing DISK...`"
@@ -109,7 +111,8 @@ async def install(
     if (options.existing or not plan.names_disks) and not is_there and not options.join:
         raise CommandFailed("none of these folders is a disk of a cluster", "mount the disks; nothing was changed", 2)
     is_running = plan.is_installed and bool(await runtime.threads.run(systemd.present_start))
-    check_ports(_ports_of(plan.before) if is_running else ())  # the service's own ports are free after its restart
+    own_ports = await runtime.threads.run(_ports_of, plan.before) if is_running else ()
+    check_ports(own_ports)  # they are free after the restart
     await _check_disks(machine, plan.new_disks, runtime)
     user = await _checked_user(machine, runtime)
     await _prepare_disks(options, machine, is_there, user, runtime)
@@ -119,7 +122,10 @@ async def install(
 
     # A running service takes up a new disk at one of its folders by itself.
     plan = evolve(plan, after=plan.after.with_user(user.pw_name))
-    removed, added = unit.difference(plan.before, plan.after) if plan.is_installed else ([], [])
+    removed: list[str] = []
+    added: list[str] = []
+    if plan.is_installed:
+        removed, added = await runtime.threads.run(unit.difference, plan.before, plan.after)
     if plan.is_installed and not options.json:
         print(_difference_text(removed, added), flush=True)
     needs_start = not (plan.new_disks and is_running and plan.after == plan.before)
@@ -136,8 +142,8 @@ async def install(
         print(*(printable(f"{path} is in use.") for path in plan.new_disks), sep="\n")
         print("Data moves there in the background. `dfs status` shows the free space.")
     else:
-        is_on_path = os.path.realpath(accounts.LINK) == os.path.realpath(accounts.program())
-        words = ["dfs" if is_on_path else accounts.program()]
+        is_on_path = os.path.realpath(accounts.LINK) == os.path.realpath(sudo.program())
+        words = ["dfs" if is_on_path else sudo.program()]
         if not is_default and machine.options.disk_keys is None:  # a sealed disk holds no login
             words = [*(["sudo"] if accounts.caller() else []), *words, "--dir", working.path]
         print(output)

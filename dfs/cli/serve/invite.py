@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
@@ -43,8 +44,8 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
     print(line, flush=True)
     print(
         "On the new machine, within an hour: dfs serve --join THIS-LINE DISK...\n"
-        "For a service, put sudo before that, and add --install.\n"
-        f"It works once, and gives access to all files. `dfs user remove {login.user}` takes it back.",
+        "For a service, add --install, and begin with sudo and the whole path, such as /opt/dfs/bin/dfs.\n"
+        f"It works once, and gives access to all files. `dfs user remove {shlex.quote(login.user)}` takes it back.",
         file=sys.stderr,
     )
     if is_loopback_only(login):

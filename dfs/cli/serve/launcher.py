@@ -50,6 +50,9 @@ DEFAULT_PROCESSES = 2  # one for the gateway, and one for storage, whose servers
 MAX_DEFAULT_GATEWAYS = 4  # by default; one storage process keeps no more of them busy
 MEMORY_OF_A_GATEWAY = 768 << 20  # so that a machine that is sold with 2 GiB gets two
 OUT_OF_MEMORY = "the kernel killed it for lack of memory"
+MAX_FAILED_MEMBERS = 2
+"""A host takes no new member once so many have failed in it.  Berkeley DB cannot free its cache after a failure, so
+each leaves up to 80 MiB behind.  The replacement for one dead disk still shares the host, which is faster."""
 
 
 class LauncherGone(Exception):
@@ -111,12 +114,18 @@ def prepare_for_sharing() -> None:
 
 @define
 class _Link:
-    """The connection to one host process, and the servers that run in it."""
+    """The connection to one host process, and the servers that run in it.
+
+    :ivar members: the numbers of those starts that are members.
+    :ivar failed_members: how many members have failed in it.
+    """
 
     number: int
     socket: socket.socket
     starts: dict[int, Start] = field(factory=dict)
     ports: dict[int, GatewayPorts] = field(factory=dict)
+    members: set[int] = field(factory=set)
+    failed_members: int = 0
 
 
 class Launcher:
@@ -161,22 +170,34 @@ class Launcher:
             self._ask({"exit": code})
 
     def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Start:
-        """Start a server in the least busy of its hosts.  A server that has failed before gets a host of its own, so
-        that repeated failures harm no other server.
+        """Start a server in the least busy of its hosts.
 
         :param requires: a path that must exist, or the server does not start.
         """
-        is_alone = name in self._failed or name.startswith(FURTHER_GATEWAY)
-        hosts = [name] if is_alone else hosts_for(plugin, self._processes, self._disks)
+        hosts = self._possible_hosts(name, plugin)
         host = min(hosts, key=lambda host: len(self._links[host].starts) if host in self._links else 0)
         link = self._links.get(host) or self._fork(host)
         self._count += 1
         start = link.starts[self._count] = Start(self._count, name, host)
+        if plugin == "dfs-meta":
+            link.members.add(start.number)
         sharing = 1 if host == name else 1 + (self._disks + VOTERS) // len(hosts)  # servers, for its descriptors
         self._order(
             link, start=start.number, name=name, plugin=plugin, arguments=arguments, requires=requires, sharing=sharing
         )
         return start
+
+    def _possible_hosts(self, name: str, plugin: str) -> list[str]:
+        """Return the names of the hosts that may run this server.  One that has failed before gets a host of its own,
+        so that repeated failures harm no other server.  So does a member that no shared host takes any more.
+        """
+        if name in self._failed or name.startswith(FURTHER_GATEWAY):
+            return [name]
+        hosts = hosts_for(plugin, self._processes, self._disks)
+        if plugin != "dfs-meta":
+            return hosts
+        closed = {host for host, link in self._links.items() if link.failed_members >= MAX_FAILED_MEMBERS}
+        return [host for host in hosts if host not in closed] or [name]
 
     def stop(self, start: Start) -> None:
         self._order(self._links[start.host], stop=start.number)
@@ -246,6 +267,8 @@ class Launcher:
                 start.lacked_memory = start.exit_message.startswith(OUT_OF_MEMORY)
                 if report["has_failed"]:
                     self._failed.add(start.name)
+                    link.failed_members += number in link.members
+                link.members.discard(number)
 
 
 def _next_report(link: socket.socket) -> dict[str, Any] | None:

@@ -124,7 +124,8 @@ def _refuse_metadata_disk(word: str, members: Collection[Mapping[str, Any]]) -> 
         folder = each["disk"]["folder"] if each["disk"] else ""
         is_named = word == name or folder == os.path.join(os.path.abspath(word), METADATA)
         if is_witness(name) and (is_named or word in (machine_of(name), parse_address(each["address"]).host)):
-            hint = f"stop `dfs serve` there, run `dfs meta remove --name {each['name']}`, and erase its folder"
+            member = shlex.quote(each["name"])
+            hint = f"stop `dfs serve` there, run `dfs meta remove --name {member}`, and erase its folder"
             raise CommandFailed(f"{word} is a witness, which has no data to move", hint, 2)
         if is_metadata_disk(name) and is_named:
             hint = "start `dfs serve` without --metadata; for a service, `sudo dfs serve --install --without metadata`"

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
+import socket
 import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
 
 from dfs.cli.errors import CommandFailed
-from dfs.cli.serve import welcome
 from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.service_unit import SERVICE
@@ -48,15 +50,28 @@ def _replace(path: str, text: str) -> None:
     os.replace(file.name, path)
 
 
+def show(name: str, unit: str = SERVICE) -> str:
+    """Return a property of a unit.  Raises CommandFailed."""
+    return run("systemctl", "show", "--value", f"--property={name}", unit)
+
+
+def tell_serving(text: str) -> None:
+    """Give systemd the line by which `--install` knows that this process serves.  See sd_notify(3)."""
+    if place := os.environ.get("NOTIFY_SOCKET"):
+        # The files are served whether or not anybody listens.
+        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+            channel.sendto(f"READY=1\nSTATUS={text}".encode(), socket.MSG_DONTWAIT, re.sub("^@", "\0", place))
+
+
 def restart() -> str:
     """Enable and restart the service.  Returns the id of this start, under which the journal has its output."""
     run("systemctl", "enable", SERVICE)
     run("systemctl", "restart", SERVICE)
-    return run("systemctl", "show", "--value", "--property=InvocationID", SERVICE)
+    return show("InvocationID")
 
 
 def is_enabled() -> bool:
-    return run("systemctl", "show", "--value", "--property=UnitFileState", SERVICE) == "enabled"
+    return show("UnitFileState") == "enabled"
 
 
 def present_start() -> str:
@@ -66,13 +81,9 @@ def present_start() -> str:
     return shown.get("InvocationID", "") if shown.get("ActiveState") == "active" else ""
 
 
-def _output(invocation: str, is_whole: bool = False) -> str:
-    """Read from the journal what one start of the service has printed.
-
-    :param is_whole: with what the journal has received but not stored yet.
-    """
-    if is_whole:
-        run("journalctl", "--sync")
+def _output(invocation: str) -> str:
+    """Return what one start of the service has printed.  It is only quoted, since the owner may send it elsewhere."""
+    run("journalctl", "--sync")
     return run("journalctl", "--quiet", "--all", "--output=cat", f"_SYSTEMD_INVOCATION_ID={invocation}")
 
 
@@ -83,27 +94,27 @@ async def first_start(invocation: str, runtime: Runtime) -> str:
     in_thread = runtime.threads.run
     end = runtime.reactor.seconds() + START_TIMEOUT
     while True:
-        has_started = welcome.is_in(await in_thread(_output, invocation))
+        status: str = await in_thread(show, "StatusText")  # see tell_serving; each start empties it
         has_ended = not invocation or await in_thread(present_start) != invocation
-        if has_started or has_ended or runtime.reactor.seconds() > end:
+        if status or has_ended or runtime.reactor.seconds() > end:
             break
         await pause(runtime.reactor, POLL_INTERVAL)
-    output: str = await in_thread(_output, invocation, True)
+    output: str = await in_thread(_output, invocation)
     last = output[max(output.rfind("\ndfs: "), 0) :].strip().removeprefix("dfs: ")  # with the lines of its hint
     said = ": " + "; ".join(map(str.strip, last.splitlines())) if last else ""
     if has_ended:
         raise Ended(said)
-    if not has_started:
+    if not status:
         hint = "it goes on trying, also after a boot; `sudo journalctl -u dfs -f` follows it"
         raise CommandFailed(f"{SERVICE} is installed, but does not serve after {START_TIMEOUT:.0f} s{said}", hint, 5)
-    return output
+    return output or status
 
 
 def run(*command: str) -> str:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
+        done = subprocess.run(command, capture_output=True, check=False)
     except OSError as error:
         raise CommandFailed(f"cannot run {command[0]}: {error.strerror}") from error
     if done.returncode:
-        raise CommandFailed(f"`{' '.join(command)}` failed: {done.stderr.strip()}")
-    return done.stdout.strip()
+        raise CommandFailed(f"`{' '.join(command)}` failed: {done.stderr.decode(errors='replace').strip()}")
+    return os.fsdecode(done.stdout).rstrip("\n")  # text mode would turn a carriage return into a line feed

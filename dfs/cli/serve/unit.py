@@ -2,17 +2,21 @@
 
 The unit is the only record of the service's settings, and the owner may add to it: in the file itself, in drop-ins,
 and in environment files.  So a change is an edit of the directives that it concerns, in whichever file they stand.
-Environment files are only read, because other services may share them.  Only :func:`read` touches the disk.
+Environment files are only read, because other services may share them.
+
+The files only tell where to edit.  What is in effect, before and after an edit, is asked of systemd
+(:mod:`dfs.cli.serve.effect`).  So the methods of :class:`Unit` block, and may raise CommandFailed.
 """
 
 from __future__ import annotations
 
-import glob
 import os
 import re
 import shlex
 from collections.abc import Callable, Collection, Iterable, Mapping
-from pathlib import Path, PurePath
+from functools import cached_property
+from itertools import islice
+from pathlib import PurePath
 from typing import NamedTuple
 
 from attrs import evolve, field, frozen
@@ -20,16 +24,21 @@ from attrs import evolve, field, frozen
 from dfs.cli.admin.install import quoted
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import unit_syntax as syntax
+from dfs.cli.serve.effect import Effect, drop_ins, effect_of, text_of
 from dfs.cli.serve.unit_syntax import Directive, Word
 from dfs.runtime.service_unit import SERVICE, UNIT_FILE
 
 MAX_UNIT_NAME = 255
-DROP_IN_FOLDERS = tuple(f"{root}/systemd/system/{SERVICE}.d" for root in ("/usr/lib", "/usr/local/lib", "/run", "/etc"))
-"""Of two drop-ins with one name, that in the later folder counts."""
+NOT_UTF8 = re.compile(r"[\ud800-\udfff\ufdd0-\ufdef\ufffe\uffff]")
+"""Bytes of another encoding, and the noncharacters, which systemd refuses too."""
 
 MARK = "# Written by `dfs serve --install`. Run that again to change it."
 CLOCK_TIMEOUT = 60  # seconds; below the 90 that systemd gives to a start
 AFTER = "After=local-fs.target network-online.target time-set.target\n"
+VPN_UNITS = "tailscaled.service zerotier-one.service netbird.service nebula.service"
+"""wg-quick is left out: its start waits without end for a name server, and dfs would wait with it."""
+
+AFTER_VPN = f"# Stop before the VPN does, so that the other machines hear of a planned stop.\nAfter={VPN_UNITS}\n"
 WAIT_FOR_CLOCK = (
     "# Once in a boot, wait for the clock.  After=time-sync.target would wait for ever on a machine without internet.\n"
     "ExecStartPre=-+/bin/sh -c '[ -e /run/dfs.waited ] && exit; touch /run/dfs.waited; "
@@ -37,6 +46,12 @@ WAIT_FOR_CLOCK = (
 )
 RELOAD = """# Read the certificate again.  Not every system has /bin/kill.
 ExecReload=/bin/sh -c 'kill -HUP $$MAINPID'
+"""
+RUNTIME_FOLDER = """# There the commands of all users learn which advertised address is this machine's.
+RuntimeDirectory=dfs
+"""
+NOTIFY = """# dfs tells systemd when it serves.
+NotifyAccess=all
 """
 OUT_OF_MEMORY = """# dfs starts a killed server again, and tells of it.
 OOMPolicy=continue
@@ -47,10 +62,10 @@ TEMPLATE = f"""{MARK}
 [Unit]
 Description=dfs storage
 {AFTER}Wants=network-online.target
-
+{AFTER_VPN}
 [Service]
-{WAIT_FOR_CLOCK}ExecStart=python -P -m dfs.cli.entry serve --existing
-{RELOAD}Restart=on-failure
+{WAIT_FOR_CLOCK}ExecStart=/usr/bin/python3 -P -m dfs.cli.entry serve --existing
+{RELOAD}{RUNTIME_FOLDER}{NOTIFY}Restart=on-failure
 RestartSec=5
 KillMode=mixed
 TimeoutStopSec=60
@@ -128,53 +143,54 @@ class Unit:
     """The files of the service.
 
     :ivar texts: by path: the unit's own file, and then its drop-ins in the order in which they apply.
-    :ivar environment_files: the variables of each, by path and in that order.
+    :ivar ask: tells what systemd makes of such texts.
     """
 
     texts: Mapping[str, str]
     takes_value: TakesValue = field(eq=False)
-    environment_files: Mapping[str, Mapping[str, str]] = field(factory=dict)
+    ask: Callable[[Mapping[str, str]], Effect] = field(eq=False)
 
     # ---- what it runs
+
+    @cached_property
+    def effect(self) -> Effect:
+        return self.ask(self.texts)
 
     def directives(self) -> list[Directive]:
         return [each for path, text in self.texts.items() for each in syntax.directives(path, text)]
 
-    def in_effect(self, key: str) -> list[Directive]:
-        """The directives with this key.  An empty one cancels those before it."""
-        found: list[Directive] = []
-        for each in self.directives():
-            if each.key == key:
-                found = [*found, each] if each.value else []
-        return found
+    def _of_service(self, key: str) -> list[Directive]:
+        return [each for each in self.directives() if (each.section, each.key) == ("Service", key)]
 
-    def value(self, key: str) -> str:
-        """The value of a directive that has only one, or ""."""
-        return next((each.value for each in reversed(self.in_effect(key))), "")
-
-    def environment(self) -> dict[str, str]:
-        """The variables that the service gets.  Those of environment files go before those of the unit."""
-        words = (word for each in self.in_effect("Environment") for word in syntax.words(each.value))
-        found = dict(word.text.partition("=")[::2] for word in words)
-        for variables in self.environment_files.values():
-            found |= variables
-        return found
+    def environment(self) -> Mapping[str, str]:
+        """The variables that the service gets."""
+        return self.effect.environment
 
     def arguments(self) -> list[Argument]:
         """The flags and disks that `dfs serve` gets."""
-        environment = self.environment()
-        texts = [text for word in self._command()[2] for text in syntax.expanded(word, environment)]
+        texts = [text for word in self._arguments_as_read() for text in syntax.expanded(word, self.environment())]
         return [argument for argument, _ in self._grouped(texts)]
 
     def _command(self) -> tuple[Directive, list[Word], list[Word]]:
-        """Return the directive that starts the service, its words up to `serve`, and those after it."""
-        for directive in self.in_effect("ExecStart"):
+        """Return the last ExecStart, its words up to `serve`, and those after it."""
+        for directive in self._of_service("ExecStart")[-1:]:
             words = syntax.words(directive.value)
             for index, word in enumerate(words, 1):
                 if word.text == "serve":
                     return directive, words[:index], words[index:]
-        hint = "`systemctl cat dfs` shows its files: make the change there, or put `dfs serve` back into ExecStart"
-        raise CommandFailed(f"{SERVICE} was edited so that it does not start `dfs serve` itself", hint, 4)
+        raise _not_dfs_serve()
+
+    def _arguments_as_read(self) -> list[Word]:
+        """Return the words after `serve`, with the texts that systemd has read.  systemd shows them without quotes, so
+        the file tells which blanks lie within a word.
+        """
+        words = self._command()[2]
+        lengths = [word.text.count(" ") + 1 for word in words]
+        pieces = iter(self.effect.command.split(" ")[-sum(lengths) - 1 :])
+        if next(pieces) != "serve":
+            raise _not_dfs_serve()
+        pairs = zip(words, lengths, strict=True)
+        return [Word(word.written, " ".join(islice(pieces, length))) for word, length in pairs]
 
     def _grouped(self, texts: list[str]) -> list[tuple[Argument, slice]]:
         """Return the arguments among these words, each with the place of its one or two words."""
@@ -209,6 +225,10 @@ class Unit:
         """Return the unit with this change, and with nothing else changed.  Raises CommandFailed if the change names
         something that is not there, or that stands where it cannot be edited.
         """
+        for text in (*(each.text for each in change.arguments), *change.variables.values()):
+            if NOT_UTF8.search(text):  # `systemctl show dfs` would fail
+                raise CommandFailed(f"systemd cannot keep {text}, because it is not UTF-8", "give it another name", 2)
+
         gone = [subject for word in change.without for subject in self._meant_by(word)]
         named = [*(each.subject for each in change.arguments), *map(subject_of, change.variables)]
         if both := set(gone).intersection(named):
@@ -234,7 +254,8 @@ class Unit:
         raise CommandFailed(f"the service has no {word}", f"it has: {has}", 2)
 
     def _with_arguments(self, new: Collection[Argument], replaced: Collection[str]) -> Unit:
-        directive, program, words = self._command()
+        directive, program, _ = self._command()
+        words = self._arguments_as_read()
         environment = self.environment()
 
         # A word that stands for several arguments or for none is kept as it is.
@@ -254,7 +275,7 @@ class Unit:
         present = self.environment()
         added = {name: value for name, value in new.items() if present.get(name) != value}
         unit = self
-        for directive in reversed(self.in_effect("Environment")):  # from the end, so that the places stay right
+        for directive in reversed(self._of_service("Environment")):  # from the end, so that the places stay right
             words = syntax.words(directive.value)
             names = (word.text.partition("=")[0] for word in words)
             pairs = zip(words, names, strict=True)
@@ -275,7 +296,7 @@ class Unit:
                 failed.append(subject_of(name))
 
         for subject in failed:
-            for path, variables in self.environment_files.items():
+            for path, variables in self.effect.environment_files.items():
                 if names := [name for name in variables if subject_of(name) == subject]:
                     hint = "change it there, and run `sudo systemctl restart dfs`. Nothing was changed"
                     raise CommandFailed(f"{names[0]} is set in {path}, which dfs does not edit", hint, 2)
@@ -310,21 +331,21 @@ class Unit:
         return self._replace(directive, syntax.joined("ExecStart", [*program, *words]))
 
     def with_user(self, name: str) -> Unit:
-        if not (found := self.in_effect("User")):
+        if not (found := self._of_service("User")):
             return self._add("Service", f"User={name}\n")
         return self if found[-1].value == name else self._replace(found[-1], f"User={name}\n")
 
     def upgraded(self) -> Unit:
         """Return the unit with what the release that wrote it did not have yet."""
         unit = self
-        added = {"ExecReload": RELOAD}
-        if NO_SANDBOX not in (text := self.texts[UNIT_FILE]) and not self.in_effect("OOMPolicy"):  # before 0.6.0
+        added = {"ExecReload": RELOAD, "RuntimeDirectory": RUNTIME_FOLDER, "NotifyAccess": NOTIFY}
+        if NO_SANDBOX not in (text := self.texts[UNIT_FILE]) and not self._of_service("OOMPolicy"):  # before 0.6.0
             lines = (OUTDATED.get(line, line) for line in text.splitlines(keepends=True))
             unit = evolve(self, texts={**self.texts, UNIT_FILE: "".join(lines)})
             unit = unit._add("Service", "" if "/run/dfs.waited" in text else WAIT_FOR_CLOCK)
             added["OOMPolicy"] = OUT_OF_MEMORY + NO_SANDBOX
-        keys = {each.key for each in self.directives()}
-        return unit._add("Service", "".join(lines for key, lines in added.items() if key not in keys))
+        unit = unit._add("Unit", "" if VPN_UNITS in text else AFTER_VPN)
+        return unit._add("Service", "".join(lines for key, lines in added.items() if not self._of_service(key)))
 
     def _replace(self, directive: Directive, lines: str) -> Unit:
         text = self.texts[directive.path]
@@ -349,7 +370,8 @@ def difference(before: Unit, after: Unit) -> tuple[list[str], list[str]]:
 
 
 def _is_for_mounts(directive: Directive) -> bool:
-    return directive.key == "After" and all(name.endswith(".mount") for name in directive.value.split())
+    is_order = (directive.section, directive.key) == ("Unit", "After")
+    return is_order and all(name.endswith(".mount") for name in directive.value.split())
 
 
 def _mount_units(paths: Iterable[str]) -> set[str]:
@@ -363,8 +385,9 @@ def _mount_units(paths: Iterable[str]) -> set[str]:
     return {name for name in names if len(name) <= MAX_UNIT_NAME}
 
 
-def blank(takes_value: TakesValue) -> Unit:
-    return Unit({UNIT_FILE: TEMPLATE}, takes_value)
+def _not_dfs_serve() -> CommandFailed:
+    hint = "`systemctl cat dfs` shows its files: make the change there, or put `dfs serve` back into ExecStart"
+    return CommandFailed(f"{SERVICE} was edited so that it does not start `dfs serve` itself", hint, 4)
 
 
 def read(takes_value: TakesValue) -> tuple[Unit, bool]:
@@ -372,19 +395,8 @@ def read(takes_value: TakesValue) -> tuple[Unit, bool]:
     is the template, but drop-ins count.  Blocks.  Raises CommandFailed.
     """
     is_installed = os.path.lexists(UNIT_FILE)
-    text = _text_of(UNIT_FILE) if is_installed else TEMPLATE
+    text = text_of(UNIT_FILE) if is_installed else TEMPLATE
     if MARK not in text:
         raise CommandFailed(f"{UNIT_FILE} exists, and was not written by this command", "move it away first", 4)
-    drop_ins = {path.name: str(path) for folder in DROP_IN_FOLDERS for path in Path(folder).glob("*.conf")}
-    unit = Unit({UNIT_FILE: text} | {path: _text_of(path) for _, path in sorted(drop_ins.items())}, takes_value)
-
-    patterns = (each.value.removeprefix("-").replace("%%", "%") for each in unit.in_effect("EnvironmentFile"))
-    paths = (path for pattern in patterns for path in sorted(glob.glob(pattern)))
-    return evolve(unit, environment_files={path: syntax.variables(_text_of(path)) for path in paths}), is_installed
-
-
-def _text_of(path: str) -> str:
-    try:
-        return Path(path).read_text(encoding="utf-8", errors="surrogateescape")
-    except OSError as error:
-        raise CommandFailed(f"cannot read {path}: {error.strerror}") from error
+    texts = {UNIT_FILE: text} | {path: text_of(path) for path in drop_ins()}
+    return Unit(texts, takes_value, effect_of), is_installed

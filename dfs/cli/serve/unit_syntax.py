@@ -6,6 +6,7 @@ changed stays byte for byte.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
@@ -14,10 +15,10 @@ _COMMENT = r"[ \t]*[#;].*\n"
 _LINE = re.compile(
     rf"^[ \t]*(?:\[(?P<section>.*)\]|(?P<key>[\w-]+)[ \t]*=(?P<value>(?:.*\\\n(?:{_COMMENT})*)*.*)).*\n?", re.MULTILINE
 )
-_WORD = re.compile(r"""(?:\\.|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\S)+""")
+_WORD = re.compile(r"""(?:\\.|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\S)+""", re.ASCII)
 _PART = re.compile(r"""\\.|"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'""")
-_ESCAPE = re.compile(r"\\(x[0-9a-fA-F]{2}|.)")
-_ESCAPES = {"n": "\n", "t": "\t", "s": " "}
+_ESCAPE = re.compile(r"\\(x[0-9a-fA-F]{2}|[0-3][0-7]{2}|.)")
+_ESCAPES = dict(zip("abfnrtvs", "\a\b\f\n\r\t\v ", strict=True))
 _ASSIGNMENT = re.compile(r"""^[ \t]*(\w+)[ \t]*=[ \t]*("(?:\\.|[^"\\])*"|'[^']*'|(?:.*\\\n)*.*)""", re.MULTILINE)
 
 
@@ -55,8 +56,8 @@ def directives(path: str, text: str) -> list[Directive]:
 
 
 def words(value: str) -> list[Word]:
-    """Split a value at the blanks that are not quoted."""
-    return [Word(each, _PART.sub(_unquote, each).replace("%%", "%")) for each in _WORD.findall(value)]
+    """Split a value at the blanks that are not quoted.  `systemctl show` quotes its lists in the same way."""
+    return [Word(each, os.fsdecode(os.fsencode(_PART.sub(_unquote, each)))) for each in _WORD.findall(value)]
 
 
 def joined(key: str, parts: Iterable[Word]) -> str:
@@ -71,14 +72,14 @@ def _unquote(part: re.Match[str]) -> str:
 
 def _unescape(escape: re.Match[str]) -> str:
     if len(escape[1]) > 1:
-        return bytes.fromhex(escape[1][1:]).decode(errors="surrogateescape")
+        return os.fsdecode(bytes([int(escape[1][1:], 16) if escape[1][0] == "x" else int(escape[1], 8)]))
     return _ESCAPES.get(escape[1], escape[1])
 
 
 def expanded(argument: Word, environment: Mapping[str, str]) -> list[str]:
     """Return what a command gets for one word of its line.  ``$NAME`` may stand for several arguments, or for none."""
     if re.fullmatch(r"\$\w+", argument.text):
-        return [word.text for word in words(environment.get(argument.text[1:], "").replace("%", "%%"))]
+        return [word.text for word in words(environment.get(argument.text[1:], ""))]
     return [re.sub(r"\$\$|\$\{(\w+)\}", lambda use: environment.get(use[1], "") if use[1] else "$", argument.text)]
 
 

@@ -83,11 +83,6 @@ def lines(
     ]
 
 
-def is_in(output: str) -> bool:
-    """Whether the output of `dfs serve` has the :func:`lines` of a start."""
-    return any(line.startswith("room     ") for line in output.splitlines())
-
-
 def _capacity(health: Health, scheme: Scheme, dfs: str) -> str:
     """Say how much data fits, and how much would with a cheaper scheme.  No scheme is suggested while a disk is
     missing.

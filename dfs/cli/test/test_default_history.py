@@ -54,7 +54,6 @@ class DefaultTests(HistoryCase):
         self.assertEqual([self.snapshots(folder) for folder in ("p/", "q/", "new/")], [1, 0, 1])
         self.assertIn("inherited", self.dfs("snapshot list new"))
 
-        self.dfs("snapshot schedule / --every 1d --count 1", code=2)
         self.dfs("snapshot schedule / --every 5s --count 3")
         self.dfs("snapshot schedule q --default")
         self.put("brief/x", b"x")
@@ -72,12 +71,14 @@ class DefaultTests(HistoryCase):
 
     @slow
     def test_snapshots_of_a_former_schedule(self):
-        """They stay when their schedule ends.  A default that would erase them asks first."""
+        """They stay when their schedule ends.  A schedule or a default that would erase them asks first."""
         self.dfs("snapshot schedule p --every 5s --count 9")
         self.wait(22)
         self.do(self.fs.history.use_default("p"))
         left = self.snapshots("p/")
         self.assertGreater(left, 2)
+        self.dfs("snapshot schedule p --every 5s --count 2", code=2)
+        self.assertRegex(self.err, f"erases {left - 2} snapshots? of p/")
         self.dfs("snapshot schedule / --every 5s --count 2", code=2)
 
         self.dfs("snapshot schedule p --off")

@@ -329,10 +329,17 @@ class UndoTests(HistoryCase):
         self.assertEqual((self.contents(), self.document("diff p --from 5s")), (FILES, []))
 
     @slow
+    def test_rule_that_erases_nothing(self):
+        """A script changes a rule without --yes, unless the change deletes a file right away."""
+        for age in "30d", "60d", "20d":
+            self.dfs(f"expire p --after {age}")
+        self.dfs("expire p --after 1ms", 2)
+        self.assertIn("20 d", self.dfs("expire p"))
+
     def test_expired_file_lasts(self):
         """A file that a rule has deleted stays for the rule's whole age after an undo."""
         self.wait(30)
-        self.dfs("expire q --after 30s")
+        self.dfs("expire q --after 30s --yes")
         self.wait(5)
         self.assertEqual(self.document("undo q --to 10s --yes")[0]["restored"], 1)
         for seconds, stays in (25, True), (20, False):
@@ -444,7 +451,10 @@ class KeepingTests(HistoryCase):
         listed = [(each["name"], each["delete_marker"]) for each in self.document("versions p/sub")]
         self.assertEqual(listed, [("p/sub/c", True), ("p/sub/c", False)])
         self.assertRegex(self.dfs("versions p/"), r"null +2 B .* p/ab\n")
-        self.dfs("expire p --versions-after 1s")
+        self.wait(2)
+        self.dfs("expire p --versions-after 1s", 2)
+        self.assertIn("this erases 3 older versions with 4 B right away; nothing was changed", self.err)
+        self.dfs("expire p --versions-after 1s --yes")
         self.wait(60)
         self.dfs("versions p/", 3)
 

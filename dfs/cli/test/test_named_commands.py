@@ -57,6 +57,7 @@ READERS = {
     "metaserver/requests/mirror_targets": ("mirror",),
     "metaserver/requests/nodes": ("node",),
     "gateway/console/sign_on": ("login",),
+    "gateway/console/hints": ("mirror",),  # the words of that command's hints, which a form replaces
     "protocol/messages/space": ("trash|history",),
     "protocol/security/backup_keys": ("mirror",),
     # Whoever starts the server gets these, by hand or not.

@@ -102,7 +102,7 @@ class FolderTests(SynchronousTestCase):
     def test_commands(self) -> None:
         """There is one to type for each machine.  On the machine where `init` ran it copies no file onto itself."""
         self.prepare("10.0.0.1,fd00::4")
-        for host, address in (("10.0.0.1", "10.0.0.1"), ("fd00::4", "[fd00::4]")):
+        for host, address in (("10.0.0.1", "10.0.0.1"), ("fd00::4", "'[fd00::4]'")):
             copy = f"scp -r {self.folder}/{host} root@{address}: && ssh root@{host} sh {host}/install.sh\n"
             self.assertIn(copy, self.said[0])
 

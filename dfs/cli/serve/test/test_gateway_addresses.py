@@ -41,3 +41,12 @@ class FamilyTests(SynchronousTestCase):
             for client in ("::ffff:198.51.100.7", "[::FFFF:c633:6407]:4711"):
                 origin = origin_of("::ffff:192.0.2.1", False, {"x-forwarded-for": client}, parse_networks(proxy))
                 self.assertEqual((origin.address, origin.proxy), ("198.51.100.7", "192.0.2.1"))
+
+    def test_proxy_at_localhost(self):
+        """A proxy that is sent to localhost uses both its addresses.  No other address gains trust by that."""
+        forwarded = {"x-forwarded-for": "198.51.100.7"}
+        for proxy in ("127.0.0.1", "::1", "127.0.0.0/8"):
+            for peer in ("::1", "127.0.0.1", "::ffff:127.0.0.1"):
+                self.assertEqual(origin_of(peer, False, forwarded, parse_networks(proxy)).address, "198.51.100.7")
+        for proxy, peer in ("127.0.0.2", "::1"), ("::1", "127.0.0.2"), ("192.0.2.1", "::1"):
+            self.assertEqual(origin_of(peer, False, forwarded, parse_networks(proxy)).address, "")

@@ -3,13 +3,16 @@
 import os
 import socket
 import threading
+from types import SimpleNamespace
 
+from twisted.internet.defer import fail
 from twisted.internet.protocol import Factory, Protocol
 from twisted.logger import LogLevel
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.serve.host import Host, HostedServer, Log
+from dfs.kv.errors import StoreFailed
 from dfs.runtime.errors import ThreadsStopped
 from dfs.runtime.reactors import Loop
 
@@ -44,6 +47,17 @@ class EvictionTests(SynchronousTestCase):
         server.threads.stop()
         server.release()
         self.assertFalse(disk.is_set())
+
+    def test_failed_stop(self):
+        """A member that is stopped on a dead disk cannot close its tables.  It counts as failed."""
+        loop, stopped = Loop(), []
+        self.addCleanup(loop.poller.close)
+        self.addCleanup(os.close, loop._waker)
+        server = HostedServer(loop, {"start": 1, "name": "m-1.m1"}, stopped.append)
+        server._service = SimpleNamespace(stopService=lambda: fail(StoreFailed("the disk failed")))
+        server._stop()
+        self.assertEqual(len(self.flushLoggedErrors(StoreFailed)), 1)
+        self.assertEqual((stopped, server.has_failed), ([server], True))
 
     def test_work_for_a_lost_connection(self):
         """A server that did not stop in order may still ask its threads for work when its connections are closed.

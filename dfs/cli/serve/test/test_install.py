@@ -81,16 +81,20 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("`sudo dfs serve --install --any-folder /mnt/c`", hint)
 
     def test_link(self):
-        """The link to the program replaces one that leads nowhere, but no other program."""
+        """The link to the program replaces one that leads nowhere, but no other program.  sudo may get its own."""
         folder = Path(self.mktemp()).absolute()
         folder.mkdir()
         link, program = folder / "link", folder / "dfs"
         program.touch()
         self.patch(accounts, "LINK", str(link))
         self.patch(accounts, "program", lambda: str(program))
+        self.patch(accounts, "LINK_FOR_SUDO", str(folder / "second"))
+        self.patch(accounts.shutil, "which", str)
         link.symlink_to("removed")
-        accounts.link_program()
-        self.assertEqual(link.readlink(), program)
+        for is_found in (True, False):
+            self.patch(accounts, "_sudo_finds_dfs", lambda is_found=is_found: is_found)
+            accounts.link_program()
+            self.assertEqual((link.readlink(), (folder / "second").exists()), (program, not is_found))
         link.unlink()
         link.write_text("another")
         self.assertRaises(CommandFailed, accounts.link_program)
@@ -113,6 +117,7 @@ class InstallTests(SynchronousTestCase):
     def test_service_that_does_not_serve(self):
         """The wait ends with what the service has said, and leaves it running."""
         self.patch(systemd, "_output", lambda *_: "dfs: nothing is served")
+        self.patch(systemd, "show", lambda _: "")
         self.patch(systemd, "present_start", lambda: "1")
         self.patch(systemd, "run", self.fail)
         runtime = SimpleNamespace(reactor=Clock(), threads=SimpleNamespace(run=maybeDeferred))

@@ -31,6 +31,27 @@ ctypes.CDLL(None).malloc_stats()
 link.finish(0)
 """
 
+FAILURES = """
+import time
+from dfs.cli.serve import host, launcher
+launcher.SHARED_MODULES = ()
+host.PLUGINS.update(dict.fromkeys(["dfs-meta", "dfs-chunk"], "sys"))
+
+async def start(server):
+    if server.name.startswith("failing"):
+        server.fail("the disk failed")
+
+host.HostedServer.start = start
+link = launcher.Launcher(2, 3, host.Log(False, False))
+for name in ("disk", "failing-disk", "failing-member-1", "member-2", "failing-member-3", "member-4", "new-disk"):
+    started = link.start(name, "dfs-meta" if "member" in name else "dfs-chunk", ())
+    print(started.host, flush=True)
+    while name.startswith("failing") and not started.has_ended:
+        time.sleep(0.01)
+        link.poll()
+link.finish(0)
+"""
+
 
 class MemoryTests(SynchronousTestCase):
     def test_one_arena(self):
@@ -38,6 +59,13 @@ class MemoryTests(SynchronousTestCase):
         environment = {name: value for name, value in os.environ.items() if name != "MALLOC_ARENA_MAX"}
         done = subprocess.run([sys.executable, "-c", ARENAS], capture_output=True, env=environment, check=True)
         self.assertEqual(done.stderr.count(b"Arena "), 1)
+
+    def test_members_that_fail_in_turn(self):
+        """Each failed member may leave its cache behind, and its replacement has another name.  After two of them, a
+        new member gets a process of its own.  Chunk servers still share theirs.
+        """
+        done = subprocess.run([sys.executable, "-c", FAILURES], capture_output=True, text=True, check=True, timeout=60)
+        self.assertEqual(done.stdout.split(), [*["storage"] * 5, "member-4", "storage"])
 
 
 class DefaultTests(SynchronousTestCase):

@@ -13,11 +13,14 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.flags import parser_of
 from dfs.cli.parse import parse
 from dfs.cli.serve import command, install, unit
+from dfs.cli.serve import unit_syntax as syntax
+from dfs.cli.serve.effect import Effect
 from dfs.cli.serve.unit import Change, Unit
 from dfs.runtime.service_unit import UNIT_FILE
 
 TAKES_VALUE = partial(command.takes_value, parser_of("dfs serve", "", command.SERVE))
 PROGRAM = "/opt/dfs/bin/python -P -m dfs.cli.entry serve --existing"
+ODD_NAMES = "/mnt/a\rb", "/mnt/\x01\x1b\x7f\t", "/mnt/\x85\u2028"
 DROP_IN = f"{UNIT_FILE}.d/override.conf"
 OF_0_6_0 = f"""{unit.MARK}
 [Unit]
@@ -51,14 +54,27 @@ def change(*words, **variables):
     return Change(install.named_arguments(options), variables, tuple(options.without))
 
 
+def simple_systemd(texts, **in_file):
+    """Stands for systemd.  It knows the last ExecStart, Environment, and one environment file."""
+    found = [each for path, text in texts.items() for each in syntax.directives(path, text)]
+    line, environment = "", {}
+    for each in (each for each in found if each.section == "Service"):
+        words = [word.text.replace("%%", "%") for word in syntax.words(each.value)]
+        if each.key == "ExecStart":
+            line = " ".join(words)
+        elif each.key == "Environment":
+            environment = environment | dict(word.split("=", 1) for word in words) if words else {}
+    return Effect(line, environment | in_file, {"/etc/default/dfs": in_file})
+
+
 def installed(text=OF_0_6_0, drop_in="", **in_file):
     texts = {UNIT_FILE: text} | ({DROP_IN: f"[Service]\n{drop_in}"} if drop_in else {})
-    return Unit(texts, TAKES_VALUE, {"/etc/default/dfs": in_file})
+    return Unit(texts, TAKES_VALUE, partial(simple_systemd, **in_file))
 
 
 def first_unit(*words, **variables):
     """The text of the unit after a first install."""
-    made = unit.blank(TAKES_VALUE).changed(change(*words, **variables))
+    made = installed(unit.TEMPLATE).changed(change(*words, **variables))
     return made.with_interpreter(sys.executable).with_user("root").texts[UNIT_FILE]
 
 
@@ -74,7 +90,7 @@ class FirstInstallTests(SynchronousTestCase):
 
     def test_read_back(self):
         """Any name of a folder is read as it was given."""
-        for name in ("/mnt/50% $x", '/mnt/a"b', "/mnt/it's", "/mnt/a\\b", "/mnt/${x}", "/mnt/ä #;"):
+        for name in ("/mnt/50% $x", '/mnt/a"b', "/mnt/it's", "/mnt/a\\b", "/mnt/${x}", "/mnt/ä #;", *ODD_NAMES):
             self.assertEqual(installed(first_unit(name)).arguments()[1:], [(unit.DISK, name)])
 
     def test_mounts(self):
@@ -119,7 +135,7 @@ class FirstInstallTests(SynchronousTestCase):
         if shutil.which("systemd-analyze") is None:
             raise SkipTest("systemd-analyze is not installed")
         path = Path(f"{self.mktemp()}.service").absolute()
-        path.write_text(self.unit())
+        path.write_text(first_unit("/mnt/50% $x", *ODD_NAMES, DFS_DISK_KEY_FILE="/a\rb"))
         done = subprocess.run(["systemd-analyze", "verify", path], capture_output=True, text=True, check=False)
         self.assertEqual((done.returncode, path.name in done.stderr), (0, False), done.stderr)
 
@@ -180,6 +196,7 @@ class ChangeTests(SynchronousTestCase):
     def test_refused(self):
         """A change that would have no effect is refused, and the message says why."""
         for before, named, words in (
+            (installed(), change("/mnt/K\udcf6ln"), "not UTF-8"),
             (installed(), change("--without=cert"), "has no cert"),
             (installed(), change("--without=existing"), "has no existing"),
             (installed(), change("--without=https", "--https=1"), "both given and named"),
@@ -194,9 +211,10 @@ class ChangeTests(SynchronousTestCase):
     def test_upgrade(self):
         """A unit gets what its release lacked.  What the owner has set stays."""
         before = installed(OF_0_6_0.replace("User=", "NoNewPrivileges=yes\nUser="))
-        self.assertEqual(unit.difference(before, before.upgraded()), ([], [unit.RELOAD.splitlines()[1]]))
+        added = [each.splitlines()[1] for each in (unit.AFTER_VPN, unit.RELOAD, unit.RUNTIME_FOLDER, unit.NOTIFY)]
+        self.assertEqual(unit.difference(before, before.upgraded()), ([], added))
         own_reload = installed(drop_in="ExecReload=/bin/true\n")
-        self.assertEqual(own_reload.upgraded(), own_reload)
+        self.assertEqual(unit.difference(own_reload, own_reload.upgraded()), ([], [added[0], *added[2:]]))
 
         oldest = OF_0_6_0.replace(unit.WAIT_FOR_CLOCK, "").replace(" time-set.target", "")
         oldest = oldest.replace(unit.OUT_OF_MEMORY + unit.NO_SANDBOX, "NoNewPrivileges=yes\n")
@@ -204,28 +222,23 @@ class ChangeTests(SynchronousTestCase):
 
 
 class ReadTests(SynchronousTestCase):
-    def setUp(self):
-        self.folder = Path(self.mktemp()).absolute()
-        for name in ("lib", "etc"):
-            (self.folder / name).mkdir(parents=True)
-        self.patch(unit, "UNIT_FILE", str(self.folder / "unit"))
-        self.patch(unit, "DROP_IN_FOLDERS", (str(self.folder / "lib"), str(self.folder / "etc")))
-
-    def test_order(self):
-        """Drop-ins apply by their names, one in /etc hides its namesake, and an environment file goes before all."""
-        for name, text in {
-            "unit": OF_0_6_0,
-            "lib/a.conf": "[Service]\nEnvironment=HIDDEN=1\n",
-            "etc/a.conf": f"[Service]\nEnvironment=A=1\nEnvironmentFile=-/none\nEnvironmentFile={self.folder}/env\n",
-            "lib/b.conf": "[Service]\nEnvironment=A=2 B=1\n",
-            "env": "# C=0\nB = 'x y'\nDFS_TRASH=\"1d\"\n",
-        }.items():
-            (self.folder / name).write_text(text)
-        found, is_installed = unit.read(TAKES_VALUE)
-        self.assertEqual((found.environment(), is_installed), ({"DFS_TRASH": "1d", "A": "2", "B": "x y"}, True))
-
     def test_foreign(self):
         """A unit that somebody else has written is left alone."""
+        self.patch(unit, "UNIT_FILE", self.mktemp())
+        self.patch(unit, "drop_ins", list)
         self.assertFalse(unit.read(TAKES_VALUE)[1])
-        (self.folder / "unit").write_text("[Service]\n")
+        Path(unit.UNIT_FILE).write_text("[Service]\n")
         self.assertEqual(self.assertRaises(CommandFailed, unit.read, TAKES_VALUE).exit_code, 4)
+
+    def test_ignored_lines(self):
+        """A change is not written into lines that systemd ignores, and those lines are no settings."""
+        ignored = f"Environment=DFS_LEASE=9\n[Unit]\nExecStart=\nExecStart={PROGRAM} /mnt/c\n"
+        before = Unit({UNIT_FILE: OF_0_6_0, DROP_IN: ignored}, TAKES_VALUE, simple_systemd)
+        after = before.changed(change("/mnt/c", DFS_LEASE="9"))
+        self.assertEqual(unit.difference(before, after), ([], ["/mnt/c", "DFS_LEASE=9"]))
+        self.assertEqual(after.texts[DROP_IN], ignored)
+
+    def test_other_command(self):
+        """If systemd runs another line than the one that dfs would edit, nothing is changed."""
+        before = Unit({UNIT_FILE: OF_0_6_0}, TAKES_VALUE, lambda _: Effect(f"{PROGRAM} /mnt/a", {}))
+        self.assertRaises(CommandFailed, before.changed, change("/mnt/c"))
