@@ -23,11 +23,13 @@
     restoring.py       the metadata is backed up, lost, and restored (S16, S28)
     forks.py           the metadata is rolled back, and nothing that the lost branch needs is erased (S85)
     small_files.py     small files under reserved ids (S15, S16, S26)
+    runs.py            small copies and shards are healed and moved in runs (S07, S12, S18)
     merges.py          appends merge the small pieces of their file (S59)
     history.py         undo, snapshots, versions and locks (S52 to S55)
     mirrors.py         the snapshots, lag and alarms of a mirror (S56)
     claims.py          Health's claims of fault tolerance are true (S57)
     keys.py            tickets and grants expire, keys are revoked and rotated (S43)
+    partial_grants.py  a grant opens only the bytes that a file shows (S43)
     coding.py          erasure coding (S60 to S64)
     conversions.py     conversions that are interrupted, forgotten, short of space, or of shared bytes (S63 to S67)
     machines.py        erasure coding on machines with several disks (S60, S62)
@@ -67,9 +69,11 @@ from dfs.simulation.scenarios import (
     moves,
     networks,
     obstacles,
+    partial_grants,
     rebuilding,
     replicas,
     restoring,
+    runs,
     scrubbing,
     short_circuit,
     small_files,
@@ -99,7 +103,9 @@ ALL: tuple[Scenario, ...] = (
     *forks.SCENARIOS,
     *clients.SCENARIOS,
     *keys.SCENARIOS,
+    *partial_grants.SCENARIOS,
     *small_files.SCENARIOS,
+    *runs.SCENARIOS,
     *merges.SCENARIOS,
     *history.SCENARIOS,
     *mirrors.SCENARIOS,

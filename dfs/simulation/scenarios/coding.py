@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import lru_cache, partial
+from functools import partial
+from weakref import WeakKeyDictionary
 
 from attrs import evolve
 
@@ -228,12 +229,18 @@ def coded(env: Environment) -> list[list[Chunk]]:
     return _stripes_at(store_of(leader.program), head.index) if leader and head else []
 
 
-@lru_cache(1)
+_known_stripes: WeakKeyDictionary[IKeyValueStore, tuple[int, list[list[Chunk]]]] = WeakKeyDictionary()
+"""Weak, since a store keeps its whole world alive, which the garbage collector would walk in each later scenario."""
+
+
 def _stripes_at(store: IKeyValueStore, applied: int) -> list[list[Chunk]]:
     """Return the shards of each coded chunk, cached by the ``applied`` index.  A condition is tested after every event,
     but the tables change only with that index.
     """
-    return list(stripes(store))
+    known = _known_stripes.get(store)
+    if known is None or known[0] != applied:
+        known = _known_stripes[store] = applied, list(stripes(store))
+    return known[1]
 
 
 async def through_crashes(env: Environment) -> None:

@@ -147,6 +147,31 @@ async def acknowledged_is_durable(env: Environment) -> None:
         await env.check_readable()
 
 
+async def power_cuts_in_groups(env: Environment) -> None:
+    """The chunks of several uploads share the syncs of spinning disks, and the chunk servers lose power meanwhile.  No
+    named replica is torn, and what was acknowledged is there.
+    """
+    clients = [env.cluster.client() for _ in range(2)]
+    for turn in range(3):
+        for node in env.cluster.chunks.values():
+            node.host.disk.slowness = 50.0
+        uploads = [each.run(env.put(f"{turn}/{number}", 700_000, each)) for number, each in enumerate(clients)]
+        await env.sleep(env.dice.between(0.1, 1.0))
+        for node in env.cluster.chunks.values():
+            node.crash()
+            node.host.disk.slowness = 1.0
+        await env.sleep(0.5)
+        env.cluster.start()
+        for upload in uploads:
+            await upload
+        problem = env.durability.replica_problem()
+        check(not problem, problem)
+    for name, node in env.cluster.chunks.items():
+        aside = paths(node.host.disk, f"{DATA}/quarantine")
+        torn = [path for path in aside if not {"stale", "surplus", "unfinished"} & set(path.split("."))]
+        check(not torn, f"{name} has set aside {torn}")
+
+
 async def below_the_quorum(env: Environment) -> None:
     """All chunk servers but one lose power in the middle of an upload: it is not acknowledged, its name does not
     appear, and no chunk of it was committed on fewer disks than the write quorum."""
@@ -274,6 +299,7 @@ SCENARIOS = (
     Scenario("S03", "a cut-off node comes back", cut_off_node_comes_back),
     Scenario("S04", "planned restart", planned_restart, FOUR),
     Scenario("S05", "power cut at each acknowledgement", acknowledged_is_durable),
+    Scenario("S05", "power cuts in groups", power_cuts_in_groups, ClusterSettings(chunk_size=128 << 10)),
     Scenario("S05", "below the quorum", below_the_quorum, ClusterSettings(patience=8.0)),
     Scenario("S06", "inventories beside writes", inventories_beside_writes),
     Scenario("S06", "an old inventory", old_inventory),

@@ -43,10 +43,11 @@ async def power_cut(env: Environment) -> None:
 
 async def opened_by_reads(env: Environment, client: Client, names: list[str]) -> int:
     """Read these files and compare their bytes.  Returns how many files of chunk servers the client opened for that."""
-    before = env.cluster.machine.opened
+    machine = env.cluster.machine
+    before = machine.opened - machine.read_aheads
     for name in names:
         check(await client.read(name) == env.stored[name], f"{name} has other bytes")
-    return env.cluster.machine.opened - before
+    return machine.opened - machine.read_aheads - before
 
 
 async def every_length(env: Environment) -> None:

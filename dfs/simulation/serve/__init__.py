@@ -16,6 +16,7 @@
     redundancy checks that present files have their redundancy at rest
     owner      what the owner types and sees
     events     the faults and actions that a seed draws
+    vpn        the event of a VPN that goes down, without which a machine must reach its own servers
     slowness   the event of a slow drive, which must slow nobody
     reboots    the orderly reboot, which the other machines must hardly notice
     ageing     events that cross the small thresholds

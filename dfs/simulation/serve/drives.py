@@ -192,6 +192,7 @@ class SimulatedSystem:
         self.memory: dict[str, str] = {}
         self.outage: ServeOutage | None = None
         self._ip = host.ip
+        self._network = host.world.network
         self._own = host.disk
         self._devices = count(1)
         self._own.make_folders(ROOT)
@@ -248,4 +249,4 @@ class SimulatedSystem:
         return self.home_ip or self._ip
 
     def why_not_free(self, place: Address) -> str:
-        return ""
+        return "Cannot assign requested address" if place.host in self._network.withdrawn else ""

@@ -50,6 +50,11 @@ async def sound_health(owner: Owner) -> Health | None:
     return health if health and health.is_complete and not health.problems else None
 
 
+def has_hidden_trouble(owner: Owner) -> bool:
+    """Whether a drive was filled or has turned read-only.  Status shows that only after the next probe."""
+    return any(drive.files.volume.foreign or drive.files.read_only for _, _, drive in owner.drives())
+
+
 async def _may_lose_a_disk(owner: Owner) -> bool:
     """Whether the cluster is healthy, and says that files and names survive the loss of one more disk."""
     survives = health.survives if (health := await sound_health(owner)) else None

@@ -30,7 +30,7 @@ from dfs.simulation.serve.holdings import gives_file, is_shut_out
 from dfs.simulation.serve.indexes import check_indexes
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
-from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix, with_odd_drives, with_sites
+from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix, with_failing_vpn, with_odd_drives, with_sites
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.serve.redundancy import check_redundancy
 from dfs.simulation.serve.rest import Rest, Work
@@ -107,6 +107,7 @@ class Hunt:
         if is_ordinary:
             mix = with_odd_drives(mix, Dice(self.world.random("drives")))
             mix = with_sites(mix, Dice(self.world.random("sites")))
+            mix = with_failing_vpn(mix, Dice(self.world.random("vpn")))
         self.world.note(f"mix: {mix}")
         try:
             await self._begin(mix, dice)

@@ -106,6 +106,7 @@ class SimulatedLauncher:
         host.power_cut = self._machine.power_cut
         host.wall_offset = self._machine.wall_offset
         host.restart()
+        self.admit(host)
         self._forward(parse_address(flags["advertise"]).port, host)
         build = partial(_member, self.member_config, self._local_servers) if plugin == "dfs-meta" else _chunk_server
         node = SimulatedNode(
@@ -114,6 +115,11 @@ class SimulatedLauncher:
         self.running[start.number] = start, node
         node.start()
         return start
+
+    def admit(self, host: SimulatedHost) -> None:
+        """Make a host's process one of this machine: it shares its loopback, and knows the host that it advertises."""
+        self._machine.world.network.machines[host.ip] = self._machine.ip
+        host.runtime.own_hosts.update(self._machine.runtime.own_hosts)
 
     def _forward(self, port: int, host: SimulatedHost) -> None:
         """Let this port of the machine lead to a server's host, in place of any port that it has had before."""

@@ -52,6 +52,7 @@ class ServedMachine:
         self.host.power_cut = self.cut_power
         self.system = SimulatedSystem(self.host)
         self.launcher = SimulatedLauncher(self.host, self.system)
+        self.launcher.admit(self.host)
         self.drives: dict[str, Drive] = {}
         self.metadata = ""
         self.is_witness = False

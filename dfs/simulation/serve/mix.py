@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from dfs.simulation.serve import ageing, events, images, reboots, slowness, unequal
+from dfs.simulation.serve import ageing, events, images, reboots, slowness, unequal, vpn
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.launcher import Lifetimes
 from dfs.simulation.thresholds import table
@@ -176,6 +176,14 @@ def with_sites(mix: Mix, dice: Dice) -> Mix:
     sites = dice.pick(["abcd", "abab"] if 0 in mix.disks else ["abcd", "aabc", "aabc", "abab", ""])
     disks = (*mix.disks, 1) if sites == "aabc" and len(mix.disks) == 3 else mix.disks
     return evolve(mix, disks=disks, sites=tuple(sites), has_vpn=dice.chance(0.8))
+
+
+def with_failing_vpn(mix: Mix, dice: Dice) -> Mix:
+    """Let the VPN go down in most plans that have one, and in some of a single machine that is ready to invite."""
+    chance = 0.08 if len(mix.disks) == 1 else 0.7 * mix.has_vpn
+    if not dice.chance(chance):
+        return mix
+    return evolve(mix, has_vpn=True, kinds=(*mix.kinds, (vpn.vpn_goes_down,)))
 
 
 def draw_mix(dice: Dice) -> Mix:

@@ -183,6 +183,7 @@ class Owner:
         if name not in self.world.hosts:
             self.world.host(name)
             self.switch.apply()
+        machine.launcher.admit(self.world.hosts[name])
         return self.world.hosts[name]
 
     @asynccontextmanager

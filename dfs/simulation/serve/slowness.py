@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dfs.health import Health
 from dfs.simulation.serve.drives import Drive
-from dfs.simulation.serve.events import sound_health
+from dfs.simulation.serve.events import has_hidden_trouble, sound_health
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
@@ -24,7 +24,7 @@ async def disk_slows_down(owner: Owner, machine: ServedMachine, dice: Dice) -> N
     owner.world.note(f"{drive.name} is slow")
     drive.slow_down(dice.pick(SYNC_TIMES))
     try:
-        if before is not None and _can_do_without(before, drive):
+        if before is not None and not has_hidden_trouble(owner) and _can_do_without(before, drive):
             await _check_uploads(owner, machine, drive, dice)
     finally:
         owner.world.clock.callLater(dice.pick([0.0, 10.0, 40.0]), drive.recover)
@@ -43,12 +43,14 @@ async def _check_uploads(owner: Owner, machine: ServedMachine, drive: Drive, dic
     servers = _servers(owner)
     await owner.sleep(NOTICED_AFTER)
     times = []
+    stored = []
     for _ in range(3):
         began = owner.world.clock.now
-        await owner.store(machine, dice.content(100), settles=False)
+        stored.append(await owner.store(machine, dice.content(100), settles=False))
         times.append(owner.world.clock.now - began)
 
     if _servers(owner) == servers:  # else a power cut has struck that an earlier event had prepared
+        assert all(stored), f"an upload fails beside the slow drive {drive.name}"
         assert max(times) < QUICK, f"an upload waits {max(times):.1f} s for the slow drive {drive.name}"
 
 

@@ -90,6 +90,14 @@ GROUPS = (
             "chunkserver.upkeep.compaction.MIN_WASTED_BYTES": (4 * KIB,),
         },
     ),
+    Group("disks that either write or sync", {"chunkserver.store.write_queue.SLOW_SYNC": (0,)}, chance=0.5),
+    Group(
+        "full groups, and writes in several pieces",
+        {
+            "chunkserver.store.write_queue.MAX_GROUP_SIZE": (2, 3),
+            "chunkserver.files.writer.MAX_WRITE_BYTES": (64 * KIB,),
+        },
+    ),
     Group("change numbers that are used up", {"chunkserver.files.numbers.RANGE": (2, 8)}),
     Group(
         "a start in several steps",

@@ -55,6 +55,9 @@ class Received(HeldSource):
     async def choose_chunk_size(self, large: int) -> int:
         return CHUNK_SIZE
 
+    def receive_ahead(self) -> None:
+        """Do nothing: it has all of its bytes."""
+
     def stored(self, body: ChunkBody) -> None:
         """Do nothing: it has no temporary file."""
 

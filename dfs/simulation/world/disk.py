@@ -175,6 +175,9 @@ class SimulatedFile:
     def begin_writeback(self, length: int, offset: int) -> None:
         """Does nothing: it promises nothing, and a crash may keep unsynced bytes anyway."""
 
+    def read_ahead(self, length: int, offset: int) -> None:
+        """Does nothing: a simulated read costs no seek."""
+
     def distrust_cache(self) -> None:
         self._distrusts_cache = True
 

@@ -29,8 +29,9 @@ class SimulatedMemory:
 class ForeignFile:
     """A file of another host, for reading.  It is opened for each read, because that host may go down in between."""
 
-    def __init__(self, host: SimulatedHost, path: str) -> None:
+    def __init__(self, machine: SimulatedMachine, host: SimulatedHost, path: str) -> None:
         self.path = path
+        self._machine = machine
         self._host = host
 
     def pread(self, length: int, offset: int) -> bytes:
@@ -40,6 +41,10 @@ class ForeignFile:
         except SimulatedCrash:  # it was planned for that host, and not for the reader's
             self._host.power_cut()
             raise DiskError(self.path, "the disk has lost power", errno.EIO) from None
+
+    def read_ahead(self, length: int, offset: int) -> None:
+        """Only count it, since a simulated read costs no seek."""
+        self._machine.read_aheads += 1
 
     def close(self) -> None:
         """Do nothing, since the file is open only during a read."""
@@ -55,7 +60,7 @@ class ForeignDisk:
     def open(self, path: str, create: bool = False, exclusive: bool = False, writable: bool = True) -> ForeignFile:
         assert not (create or exclusive or writable), "only its server changes a data folder"
         self._machine.opened += 1
-        return ForeignFile(self._host, path)
+        return ForeignFile(self._machine, self._host, path)
 
 
 @implementer(IMachine)
@@ -66,12 +71,13 @@ class SimulatedMachine:
     :ivar chunk_servers: for the runtimes of the servers, which are then in one process.
     :ivar memories: those that are shared now, by address.
     :ivar opened, copied: how often a file was opened by another host, and how often shared memory was read.
+    :ivar read_aheads: how often such a file was opened only to read ahead in it.
     """
 
     def __init__(self) -> None:
         self.chunk_servers: dict[tuple[bytes, str], Any] = {}
         self.memories: dict[str, SimulatedMemory] = {}
-        self.opened = self.copied = self._shared = 0
+        self.opened = self.read_aheads = self.copied = self._shared = 0
         self._hosts: dict[str, SimulatedHost] = {}
 
     def add(self, host: SimulatedHost) -> None:

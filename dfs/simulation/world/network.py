@@ -32,6 +32,9 @@ from dfs.simulation.world.sockets import Endpoint, SimulatedSocket
 
 FIRST_EPHEMERAL = 32768
 LAST_PORT = 65535
+LOOPBACK = "127.0.0.1"
+NOWHERE = "192.0.2.1"
+"""No host has this IP."""
 DRIP = 32 << 10
 CUT = 0.125
 """How often a run of bytes is cut in two."""
@@ -89,6 +92,8 @@ class SimulatedNetwork:
     :ivar keep_alive: seconds until an idle end with SO_KEEPALIVE notices that its peer is not there.
     :ivar refusing: (ip, port) pairs that refuse connections though somebody listens.
     :ivar forwarded: where connections to an address really go.  So several hosts can share the IP of one machine.
+    :ivar machines: the IP of the machine to which a host belongs.  Its connections to 127.0.0.1 go there.
+    :ivar withdrawn: IPs that their machine does not have now.  A new connection to one gets no answer.
     :ivar loopback: IPs whose connections to each other are accepted as if they came from a loopback address.
     """
 
@@ -107,6 +112,8 @@ class SimulatedNetwork:
         self.keep_alive = 60.0
         self.refusing: set[Endpoint] = set()
         self.forwarded: dict[Endpoint, Endpoint] = {}
+        self.machines: dict[str, str] = {}
+        self.withdrawn: set[str] = set()
         self.loopback: set[str] = set()
         self._powered: set[str] = set()
         self._listeners: dict[Endpoint, Listener] = {}
@@ -153,6 +160,14 @@ class SimulatedNetwork:
     def unlisten(self, address: Endpoint, listener: Listener) -> None:
         if self._listeners.get(address) is listener:
             del self._listeners[address]
+
+    def destination(self, source: str, host: str, port: int) -> Endpoint:
+        """Return where a new connection from this IP to an address really goes."""
+        if host in self.withdrawn:
+            return NOWHERE, port
+        if host == LOOPBACK:
+            host = self.machines.get(source, host)
+        return self.forwarded.get((host, port), (host, port))
 
     def free_port(self, ip: str) -> int:
         """The next unused port of a host."""

@@ -235,7 +235,7 @@ class SimulatedReactor:
     ) -> IConnector:
         if not isIPAddress(host):
             raise ValueError(f"{host!r} is not an IPv4 literal: the simulated network has no names")
-        host, port = self.network.forwarded.get((host, port), (host, port))
+        host, port = self.network.destination(self.ip, host, port)
         connector = SimulatedConnector(host, port, factory, timeout, None, self)
         connector.connect()
         return connector

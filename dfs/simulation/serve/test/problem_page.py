@@ -41,6 +41,7 @@ PLACES = {
     m.OutageCause.TOO_OLD: "attic",
     m.OutageCause.FORKED: "192.168.1.7",
     m.OutageCause.METADATA_LEFT_OUT: "/mnt/ssd",
+    m.OutageCause.NO_ADDRESS: "100.64.0.1",
     m.OutageCause.NO_DISK: "/mnt/disk1",
 }
 

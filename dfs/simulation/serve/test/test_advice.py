@@ -531,7 +531,7 @@ class MachineTests(AdviceCase):
             self.wait(5.0)
             self.assert_ends()
 
-    @ends(Kind.GATEWAY, Kind.UNKNOWN_PROXY)
+    @ends(Kind.GATEWAY, Kind.UNKNOWN_PROXY, Kind.CERTIFICATE)
     def test_gateway(self):
         """It is started again, then with the flag.  The simulator has no gateway, so the test sends its reports."""
         self.machine(1)
@@ -543,6 +543,11 @@ class MachineTests(AdviceCase):
 
         flag = re.search("`(.*?)`", self.shown(Kind.UNKNOWN_PROXY).summary)[1]
         self.assertEqual(parse(["serve", ONE, *flag.split()]).trusted_proxy, "10.5.0.1/32")
+        self.ask(lambda client: client.monitor.report(report))
+        self.assert_ends()
+
+        self.ask(lambda client: client.monitor.report(evolve(report, certificate_problem="cannot read /etc/key.pem")))
+        self.shown(Kind.CERTIFICATE, "nas:9000 cannot renew its certificate: cannot read /etc/key.pem")
         self.ask(lambda client: client.monitor.report(report))
         self.assert_ends()
 
@@ -574,6 +579,8 @@ ELSEWHERE = {
     Cause.PARTED: f"{_SERVE}.test_forks.PutBackTests.test_newer_of_parted_members_recovers",
     Cause.DAMAGED_TABLES: f"{_SERVE}.test_lost_tables.LostTablesTests.test_log_is_outrun",
     Cause.OPENING: f"{_SERVE}.test_recovery.RecoveryTests.test_slow_start_advises_no_recovery",
+    Cause.NO_ADDRESS: f"{_SERVE}.test_vpn.VpnTests.test_two_machines",
+    Kind.LOST_ADDRESS: f"{_SERVE}.test_vpn.VpnTests.test_two_machines",
     Cause.SERVE_ENDED: "dfs.test.functional.test_daemon.EndTests.test_reason_outlives_it",
     Kind.FAILED_START: "dfs.metaserver.requests.test.test_safety.LabelTests.test_failed_starts",
     Kind.READ_ONLY_MOUNT: "dfs.metaserver.requests.test.test_safety.LabelTests.test_failed_starts",

@@ -1,6 +1,7 @@
 """Lost members, recoveries, and disks that return (S69 to S71)."""
 
 import errno
+import gc
 import re
 from datetime import datetime
 
@@ -41,6 +42,8 @@ ONE, TWO, THREE = (f"/mnt/{number}" for number in (1, 2, 3))
 
 class ServeCase(SynchronousTestCase):
     def setUp(self):
+        # Last, after LogCheck has collected the garbage.  Trial keeps this world, and later tests need not walk it.
+        self.addCleanup(gc.freeze)
         self.world = World(1)
         self.hunt = Hunt(self.world)
         self.owner = self.hunt.owner

@@ -1,5 +1,7 @@
 """One slow disk slows nobody, and the owner is told (S23)."""
 
+from twisted.internet.defer import succeed
+
 from dfs.gateway.notify.evidence import Absent, Evidence
 from dfs.metaserver.cluster import slow_disks
 from dfs.protocol.messages import ProblemKind
@@ -125,6 +127,27 @@ class SlowDiskTests(ServeCase):
         term = self.ask(lambda client: client.membership.members()).term
         self.wait(LEAD_PAUSE * DEAD_AFTER + 5)
         self.assertEqual(self.ask(lambda client: client.membership.members()).term, term)
+
+    @slow
+    def test_leader_that_hears_nobody(self):
+        """A slow leader whose chunk servers have all become suspect there hands over, and uploads go on."""
+        nas = self.machine(3)
+        leader = self.ask(lambda client: client.membership.members()).leader
+        for record in self.owner.records():
+            self.world.partition(f"{nas.name} {leader}", f"{nas.name} {record.name}")
+        self.wait(DEAD_AFTER / 2)
+        self.drive(disk_of(leader)).slow_down(0.8)
+        self.wait(NOTICED_AFTER)
+        self.assertNotEqual(self.leading_disk(), disk_of(leader))
+        self.store()
+
+    @slow
+    def test_check_notices_failed_uploads(self):
+        """An upload that fails quickly does not pass the simulator's event."""
+        nas = self.machine(3)
+        self.patch(self.owner, "store", lambda *_, **__: succeed(False))
+        with self.assertRaisesRegex(AssertionError, "an upload fails"):
+            self.do(slowness.disk_slows_down(self.owner, nas, Dice(self.world.random("event"))))
 
     @slow
     def test_check_can_fail(self):
