@@ -17,6 +17,10 @@ LINK = re.compile(r"\[[^\]\n]*\]\(([^)\s]+)\)")
 FENCED = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 
 
+def documents() -> list[Path]:
+    return [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "doc").rglob("*.md"))]
+
+
 def anchors(text: str) -> set[str]:
     """The anchors of a document's headings, as the common renderers make them."""
     return {pages.anchor(each.title) for each in pages.headings(text)}
@@ -49,8 +53,12 @@ class LinkTests(SynchronousTestCase):
 
     def test_links_resolve(self) -> None:
         """Each relative link leads to a file, and to a heading in it where it names one."""
-        documents = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "doc").rglob("*.md"))]
-        self.assertEqual([f"{path.name}: {link}" for path in documents for link in broken_links(path)], [])
+        self.assertEqual([f"{path.name}: {link}" for path in documents() for link in broken_links(path)], [])
+
+    def test_no_merge_is_left_open(self) -> None:
+        """No compiler reads the pages, so nothing else would see the markers of a conflict."""
+        marker = re.compile(r"^(<{7}|>{7}) ", re.MULTILINE)
+        self.assertEqual([path.name for path in documents() if marker.search(path.read_text(encoding="utf-8"))], [])
 
     def test_broken_links_are_seen(self) -> None:
         """A link to a missing file or heading is reported; a web address and a code block are not."""

@@ -16,9 +16,11 @@ from dfs.client.errors import ChunkUnreadable, LocalFileError
 from dfs.client.sync import cluster as to_cluster
 from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.options import TransferOptions
+from dfs.client.upload.begin import coded_chunk_size
 from dfs.client.upload.sources import from_iterator
 from dfs.codec import erasure
 from dfs.metaserver.tables import schema
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import CHUNK_SIZE, PIECE
 from dfs.runtime.budget import Budget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -65,6 +67,23 @@ async def trickle(content, last=None):
 
 
 class ChoiceTests(Case):
+    def test_medium_files(self):
+        """Only a file of a few large chunks gets shorter ones.  Those of a wide stripe are halved once at most."""
+        cases = {  # data shards, the advised size and the file's length: the chunk size, all in MiB
+            (2, 32, 32): 32,
+            (2, 32, 33): 8,
+            (2, 32, 127): 8,
+            (2, 32, 128): 16,
+            (2, 32, 255): 16,
+            (2, 32, 256): 32,
+            (3, 33, 34): 16.5,
+            (4, 32, 33): 16,
+            (8, 32, 33): 16,
+            (2, 0, 64): 0,
+        }
+        for (data, large, length), expected in cases.items():
+            self.assertEqual(coded_chunk_size(large * MIB, Scheme(data, 2), length * MIB) / MIB, expected)
+
     def test_paths_and_streams(self):
         """A long file gets the advised size, whether or not its length is known, and no upload is left behind."""
         self.start()

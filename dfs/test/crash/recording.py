@@ -185,6 +185,9 @@ class RecordedFile:
     def begin_writeback(self, length: int, offset: int) -> None:
         self._file.begin_writeback(length, offset)
 
+    def read_ahead(self, length: int, offset: int) -> None:
+        self._file.read_ahead(length, offset)
+
     def distrust_cache(self) -> None:
         self._file.distrust_cache()
 

@@ -145,6 +145,7 @@ _MOVES = [
     lambda u, s: u.fs.rename(s.file, s.target),
     lambda u, s: u.fs.folders.rename(s.folder, f"{s.plain}out/"),
     lambda u, s: u.console("POST rename", source=s.file, parent=s.plain, name="target"),
+    lambda u, s: u.console("POST move", files=_files(s.file, s.info.file_id), to=f"{s.plain}out/"),
     lambda u, s: u.mount.rename(s.file, s.target),
     lambda u, s: u.mount.rename(s.folder, f"{s.plain}out/"),
 ]

@@ -56,7 +56,7 @@ class FolderTests(RealClusterCase):
 
         self.assertIn("30d", self.dfs("expire", "logs", "--after", "30", code=2))
         self.assertEqual(self.document("expire", "logs", "--after", "1ms", "--dry-run"), {"files": 1, "bytes": 1000})
-        self.dfs("expire", "logs", "--after", "1ms")
+        self.dfs("expire", "logs", "--after", "1ms", "--yes")
         self.until(lambda: self.dfs("ls", "logs") == "logs/empty/\n", "the expiry")
         self.assertIn("no file", self.dfs("expire", "logs", "--off"))
         self.dfs("rmdir", "logs/empty")

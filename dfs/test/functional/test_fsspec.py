@@ -205,13 +205,14 @@ class FsspecTests(ServeCase):
         self.python(example.removeprefix("python"))
 
         tests = ROOT / "dfs" / "fsspec" / "test" / "abstract.py"
+        # Each of the many tests has a limit.  One that hangs ends the run, and its stack is printed.
+        limit = "-o", f"faulthandler_timeout={TIMEOUT}", "-o", "faulthandler_exit_on_timeout=true"
         done = subprocess.run(
-            [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp", "local", str(tests)],
+            [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *limit, "--basetemp", "local", str(tests)],
             env=self.environment,
             cwd=self.folder,
             capture_output=True,
             text=True,
             check=False,
-            timeout=2 * TIMEOUT,
         )
-        self.assertEqual(done.returncode, 0, done.stdout[-5000:])
+        self.assertEqual(done.returncode, 0, done.stdout[-5000:] + done.stderr)

@@ -78,7 +78,7 @@ class ReadOnlyTests(ServeCase):
         self.assertIn(REFUSAL, str(self.assertRaises(ClientError, s3.put_object, Bucket="box", Key="new", Body=b"x")))
         for words in (("put", key, "box/new"), ("rm", "box/small"), ("user", "add", "eve", "--allow", "box/:read")):
             self.assertIn(REFUSAL, self.run_dfs(*words, **there).stderr.decode())
-        self.assertIn(REFUSAL[1:], self.upload_in_console(there))
+        self.assertIn(REFUSAL[1:].replace("`", '"'), self.upload_in_console(there))
         self.end(served)
         self.assertEqual((len(self.seats()), original.stop()), (3, 0))
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import boto3
 from twisted.trial.unittest import SkipTest
@@ -18,6 +19,7 @@ from twisted.trial.unittest import SkipTest
 from dfs.cli.cluster.config import must_read
 from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.cluster import RealClusterCase
+from dfs.test.pieces import ROOT
 
 ARCHIVES = Path(__file__).parent.parent / "released"
 PREVIOUS_RELEASE = "6b409b67"
@@ -44,17 +46,31 @@ def unpack(case: RealClusterCase, commit: str, name: str) -> str:
         return os.path.join(case.folder, archive.getnames()[0])
 
 
+def released_tree(commit: str) -> Path:
+    """Return the folder with a release's code.  All tests share it, so that it is compiled only once.  Raises SkipTest
+    if git does not have the commit.
+    """
+    tree = ROOT / ".build" / "released" / commit
+    if not tree.exists():
+        packing = ["git", "archive", f"--prefix={commit}/", commit, "dfs", "twisted", ":!*/test/*"]
+        packed = subprocess.run(packing, cwd=ROOT, capture_output=True, check=False)
+        if packed.returncode:
+            raise SkipTest(f"git does not have the commit {commit}")
+        tree.parent.mkdir(parents=True, exist_ok=True)
+        with TemporaryDirectory(dir=tree.parent) as scratch:
+            subprocess.run(["tar", "-x", "-C", scratch], input=packed.stdout, check=True)
+            try:
+                Path(scratch, commit).rename(tree)
+            except OSError:
+                if not tree.exists():  # else another test was quicker
+                    raise
+    return tree
+
+
 @contextmanager
 def released_command(case: RealClusterCase, commit: str) -> Iterator[None]:
     """Meanwhile `dfs` is that of a release.  Raises SkipTest if git does not have its commit."""
-    tree = Path(case.folder, commit)
-    if not tree.exists():
-        packing = ["git", "archive", commit, "dfs", "twisted", ":!*/test/*"]
-        packed = subprocess.run(packing, cwd=Path(__file__).parents[3], capture_output=True, check=False)
-        if packed.returncode:
-            raise SkipTest(f"git does not have the commit {commit}")
-        tree.mkdir()
-        subprocess.run(["tar", "-x", "-C", tree], input=packed.stdout, check=True)
+    tree = released_tree(commit)
     ours, case.dfs_program = case.dfs_program, ["env", f"PYTHONPATH={tree}", *case.dfs_program]
     try:
         yield

@@ -28,7 +28,7 @@ from twisted.logger import globalLogBeginner
 import dfs.cli.admin
 import dfs.cli.files
 from dfs.cli.main import main
-from dfs.cli.serve.launcher import SHARED_MODULES, prepare_for_sharing
+from dfs.cli.serve import launcher
 from dfs.codec.compile import Codec
 from twisted import internet
 
@@ -37,7 +37,7 @@ COMMAND = (sys.executable, "-m", "dfs.cli.main")
 CLONE_NEWNET = 0x40000000
 PR_SET_MM, PR_SET_MM_MAP = 35, 14
 
-for _name in ("dfs.cli.serve.command", *SHARED_MODULES):
+for _name in ("dfs.cli.serve.command", *launcher.SHARED_MODULES):
     import_module(_name)  # else each fork would import anew what it needs
 for _room in (dfs.cli.admin, dfs.cli.files):
     for _module in iter_modules(_room.__path__, f"{_room.__name__}."):
@@ -48,7 +48,7 @@ def warm_up() -> None:
     """Do once what each fork would do at its first message.  It takes a second."""
     for codec in [each for each in gc.get_objects() if isinstance(each, Codec)]:
         codec._read, codec._write  # noqa: B018 - they are compiled at their first use
-    prepare_for_sharing()
+    launcher.prepare_for_sharing()
 
 
 def enter_network(path: str) -> None:
@@ -125,6 +125,8 @@ class _ForkingPopen(subprocess.Popen[bytes]):
 
 def _command() -> int:
     vars(subprocess)["Popen"] = _ForkingPopen
+    # This fork has the modules already.  To collect their garbage would take seconds, and copy all that it shares.
+    vars(launcher)["prepare_for_sharing"] = lambda: None
     return main()
 
 
