@@ -25,13 +25,15 @@ def parse(parser: argparse.ArgumentParser) -> argparse.Namespace:
     return options
 
 
-def alternate(columns: Mapping[str, Callable[[int, float], dict[str, float]]], rounds: int, scale: float) -> Figures:
+def alternate(
+    columns: Mapping[str, Callable[[int, float], dict[str, float]]], rounds: int, scale: float, warms_up: bool = True
+) -> Figures:
     """Measure each column once in each round after a warm-up, in an order that is reversed every round.
 
     :param columns: each is called with the number and the scale of a round, and returns a value for each row.
     """
     figures: Figures = defaultdict(lambda: defaultdict(list))
-    for measure in columns.values():
+    for measure in columns.values() if warms_up else ():
         measure(0, WARM_UP * scale)
     for turn in range(1, rounds + 1):
         for name in list(columns)[:: 1 if turn % 2 else -1]:
@@ -56,6 +58,12 @@ def table(corner: str, figures: Figures, ratios: Sequence[tuple[str, str]] = ())
         cells += [f"{values[above] / values[below]:.2f}" if values[below] else "" for above, below in ratios]
         lines.append(f"| {row} | {' | '.join(cells)} |")
     return "\n".join(lines)
+
+
+def take_rows(figures: Figures, prefix: str) -> Figures:
+    """Remove the rows that begin with the prefix, and return them without it and without the unit of their rate."""
+    rows = [row for row in figures if row.startswith(prefix)]
+    return {row.removeprefix(prefix).removesuffix("/s"): figures.pop(row) for row in rows}
 
 
 def warm(size: int) -> None:

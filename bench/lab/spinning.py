@@ -17,7 +17,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -68,14 +68,20 @@ class Panel(ctypes.Structure):
 
 class SpinningDisk(LoopDisk):
     """An emulated spinning disk with a file system.  It begins with the defaults of :meth:`set`.  Raises
-    NotPermitted."""
+    NotPermitted.
 
-    def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE, kind: str = "ext4") -> None:
+    :param sorts: the drive sorts its waiting reads.  Otherwise it serves them in the order of arrival.
+    """
+
+    def __init__(
+        self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE, kind: str = "ext4", sorts: bool = True
+    ) -> None:
+        self._sorts = sorts
         self._program = folder / "spinning"
         if not self._program.exists():
             if not shutil.which("cc"):
                 raise NotPermitted("a spinning disk needs a C compiler")
-            run("cc", "-O2", "-o", self._program, Path(__file__).with_name("spinning.c"))
+            run("cc", "-O2", "-o", self._program, Path(__file__).with_name("spinning.c"), "-lm")
         self._drive = folder / f"{name}.drive"
         self._panel_file = folder / f"{name}.panel"
         self._drive.touch()
@@ -126,8 +132,11 @@ class SpinningDisk(LoopDisk):
 
     def drop_cache(self) -> None:
         """Write back and forget the cached contents of its files.  The caches of other disks stay."""
+        self.forget(Path(top, name) for top, _, names in os.walk(self.path) for name in names)  # folders may vanish
+
+    def forget(self, files: Iterable[Path]) -> None:
+        """Write back and forget the cached contents of these files, and the blocks of the file system itself."""
         run("sync", "--file-system", self.path)
-        files = [Path(folder, name) for folder, _, names in os.walk(self.path) for name in names]  # folders may vanish
         for path in (*filter(Path.is_file, files), Path(self.device)):
             with suppress(FileNotFoundError), path.open("rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
@@ -135,14 +144,16 @@ class SpinningDisk(LoopDisk):
     def _attach(self) -> None:
         # A real drive does not wait for the host's processors.
         words: list[str | Path] = ["nice", "-n", "-20", self._program, self.image, self._drive, self._panel_file]
-        self._process = subprocess.Popen(words, stdout=subprocess.PIPE)
+        self._process = subprocess.Popen([*words, "sorted" if self._sorts else "unsorted"], stdout=subprocess.PIPE)
         assert self._process.stdout
         with self._process.stdout as output:
             if not output.readline():
                 self._process.wait()
                 raise NotPermitted("a spinning disk needs root and FUSE")
         try:
-            self.device = run("losetup", "--find", "--show", self._drive)
+            # Only with direct I/O does a loop device pass on a request before the last one is answered.
+            direct = "on" if self._sorts else "off"
+            self.device = run("losetup", "--find", "--show", f"--direct-io={direct}", self._drive)
         except (OSError, subprocess.CalledProcessError):
             self._stop_drive()
             raise

@@ -57,16 +57,24 @@ class AccidentTests(SynchronousTestCase):
         self.network.path(NEAR, FAR, round_trip=0.03, mbit=50)
         self.assertLess(self.sent_in_download(FAR), MIB)
 
-    def test_nobody_is_slow(self):
-        """Neither 1 % loss nor 100 Mbit/s everywhere makes a server count as slow."""
-        self.network.path(HOSTS, HOSTS, loss=0.01)
+    def assert_nobody_is_slow(self):
         self.cluster.upload("a")
-        self.network.path(HOSTS, HOSTS)
-        for host in CHUNK:
-            self.network.rate(host, 100)
-        self.cluster.upload("b")
         self.cluster.download("a")
         self.assertEqual([line for line in self.cluster.logs().splitlines() if "is slow" in line], [])
+
+    def test_loss_everywhere(self):
+        """1 % loss makes no server count as slow."""
+        self.network.path(HOSTS, HOSTS, loss=0.01)
+        self.assert_nobody_is_slow()
+
+    def test_narrow_everywhere(self):
+        """100 Mbit/s everywhere makes no server count as slow.
+
+        No upload may come before the limit: a sender remembers the rate of a path until it uses that path again.
+        """
+        for host in CHUNK:
+            self.network.rate(host, 100)
+        self.assert_nobody_is_slow()
 
     def test_small_mtu(self):
         """Between servers it is worked around and is an alarm; between client and leader the error names it."""

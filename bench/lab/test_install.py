@@ -89,6 +89,13 @@ chmod 755 /usr/bin/mail
 """As with Postfix, only a set-group-ID program may write into the queue.  It keeps every mail, since a real notice may
 follow the test's.
 """
+ODD_CHANGE = """from attrs import evolve
+from dfs.cli.serve.effect import effect_of
+from dfs.cli.serve.test.test_unit import ODD_NAMES, change, installed
+names = [*ODD_NAMES, '/mnt/50% $x "y"  ä', "/mnt/a\\\\b ; c"]
+evolve(installed(), ask=effect_of).changed(change(*names, DFS_DISK_KEY_FILE="/a\\r\\x01 `$b%' ä"))
+"""
+"""Fails unless systemd reads these names back as they were given."""
 INIT_UNITS = ["dfs-meta", "dfs-chunk", "dfs-s3"]
 OPERATOR = ["env", "HOME=/srv", "DFS_META=127.0.0.1:7001", "DFS_REPLICATION=1", "/opt/my dfs/bin/python", *DFS[1:]]
 """The command of somebody who follows what `dfs init` prints, with logins of their own."""
@@ -130,8 +137,10 @@ class InstallTests(RealClusterCase):
         self.write("etc/fstab", "")
         self.write("etc/hosts", f"127.0.0.1 localhost dfs-{os.getpid()}\n")
         self.write("etc/systemd/system/spin-up@.service", SPIN_UP)
-        self.write("usr/local/sbin/mkfs.ext4", MKFS, 0o755)
+        self.write("usr/sbin/mkfs.ext4.new", MKFS, 0o755)
+        (self.root / "usr/sbin/mkfs.ext4.new").replace(self.root / "usr/sbin/mkfs.ext4")  # which is a link
         self.write("etc/sudoers.d/owner", f"{OWNER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
+        self.write("etc/sudoers.d/rhel", "Defaults secure_path=/sbin:/bin:/usr/sbin:/usr/bin\n", 0o440)
         self.boot()
         self.inside("useradd", "--create-home", "--shell=/bin/bash", OWNER)
         self.type("chmod 700 ~")
@@ -224,6 +233,7 @@ class InstallTests(RealClusterCase):
         """An ordinary user with sudo types four pages, with a reboot after each.  Whatever the earlier ones have set up
         goes on working.  The manual's other recipes work under that service too.
         """
+        self.try_the_readme()
         self.start()
         self.reboot()
         self.check_start(disks=3)
@@ -248,6 +258,7 @@ class InstallTests(RealClusterCase):
         self.until_healthy()
 
         self.follow_recipes()
+        self.change_past_drop_ins()
         self.reinstall()
         self.inside("systemctl", "disable", "--now", "dfs")
         self.install_by_init()
@@ -257,6 +268,13 @@ class InstallTests(RealClusterCase):
     def mount_new_disk(self, name: str) -> None:
         (lines,) = commands("start", "1. Choose the disks")
         self.type(lines.replace("disk1", name))
+
+    def try_the_readme(self) -> None:
+        """The trial's cluster is the owner's first.  Later commands must not look for it."""
+        (line,) = re.findall(r"(?m)^dfs serve ~/\S+", (ROOT / "README.md").read_text())
+        self.inside("systemd-run", "--unit=trial", f"--uid={OWNER}", "sh", "-c", f"exec {sys.prefix}/bin/{line}")
+        self.until(lambda: "Files have" in self.journal("trial"), "the start of the trial")
+        self.inside("systemctl", "stop", "trial")
 
     def start(self) -> None:
         for name in ("disk1", "disk2", "disk-3"):  # systemd escapes a dash in the name of a mount
@@ -273,6 +291,7 @@ class InstallTests(RealClusterCase):
 
         output = self.type(commands("start", "2. Run it")[0]).stdout
         self.assertRegex(output, rf"(?s):9000.*on 3 disks.*runs as dfs.*{OWNER} is logged in")
+        self.assertTrue(output.endswith("Try:  dfs status\n"), output)
         self.type(*commands("start", "3. Connect"))
         self.store_a_file()
 
@@ -303,7 +322,7 @@ class InstallTests(RealClusterCase):
     def grow(self) -> None:
         # A change that cannot work leaves the service as it is.
         before = self.unit("InvocationID"), self.type("sudo systemctl cat dfs").stdout
-        self.assertIn("`sudo dfs disk add /mnt/disk4`", self.type("dfs disk add /mnt/disk4", code=7).stderr)
+        self.assertRegex(self.type("dfs disk add /mnt/disk4", code=7).stderr, r"`sudo /\S+/dfs disk add /mnt/disk4`")
         self.assertIn("should be mounted", self.type("sudo dfs disk add /mnt/disk4", code=2).stderr)
         self.assertIn("also serves /mnt/disk1", self.install("--without /mnt/disk1", code=2).stderr)
         self.assertIn("/etc/default/dfs", self.install("--without console", code=2).stderr)
@@ -415,8 +434,25 @@ class InstallTests(RealClusterCase):
         self.type("""dfs notify add --command 'mail -s "$DFS_NOTICE_TITLE" me@example.org'; dfs notify test""")
         self.assertIn("This is a test", (self.root / "var/queue/mail").read_text())
 
-        recover = f"dfs serve --recover --disk-key-file {KEY} --metadata '/srv/my ssd' /mnt/disk[-245]*"
+        recover = f"DFS_DISK_KEY_FILE={KEY} dfs serve --recover --metadata '/srv/my ssd' /mnt/disk[-245]*"
         self.assertIn("needs no recovery", self.type(recover, code=2).stderr)
+
+    def change_past_drop_ins(self) -> None:
+        """Settings arrive whatever systemd ignores, wherever the log goes, and through the advised sudo."""
+        drop_in = f"{UNIT_FILE[1:]}.d/z.conf"
+        ignored = "Environment=DFS_LEASE=90\n[Unit]\nExecStart=\nExecStart=/opt/dfs/bin/dfs serve /srv/none\n"
+        self.write(drop_in, f"{ignored}[Service]\nUnsetEnvironment=DFS_SETTLE_AFTER\nStandardOutput=append:/srv/log\n")
+        self.assertIn("cannot edit", self.type("sudo env DFS_SETTLE_AFTER=9s dfs serve --install", code=2).stderr)
+
+        advice = self.type("DFS_LEASE=90 dfs serve --install", code=7).stderr.split("`")[1]
+        output = self.type(advice).stdout
+        self.assertRegex(output, r"(?s)\+ DFS_LEASE=90\n.*S3 is served at")
+        self.assertIn("DFS_LEASE=90", self.unit("Environment"))
+        self.assertIn("Files have", (self.root / "srv/log").read_text())
+
+        (self.root / drop_in).unlink()
+        self.inside(sys.executable, "-c", ODD_CHANGE)
+        self.assertEqual(self.inside("sh", "-c", "ls /run/systemd/system | grep dfs", code=1).stdout, "")
 
     def reinstall(self) -> None:
         """On a new system the disks have an unknown owner, and the advice for that leads to a service."""

@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 
 from attrs import frozen
 
-from bench.rounds import Figures, alternate, parse, table
+from bench.rounds import alternate, parse, table, take_rows
 from bench.s3.folders import FOLDERS, Folder
 from bench.s3.healing import LARGE_SIZE, Heal
 from bench.s3.link import limited_link
@@ -29,7 +29,7 @@ from bench.sides.garage import Garage
 from bench.sides.minio import Minio
 from bench.sides.seaweedfs import SeaweedFS
 from bench.sides.serve import Dfs, EncryptedDfs, OtherDfs
-from bench.sides.side import BUCKET, Side, enter_own_network, installed
+from bench.sides.side import BUCKET, UNSORTED, Side, enter_own_network, installed
 from dfs.test.harness import pause
 
 MIB = 1 << 20
@@ -69,6 +69,7 @@ class Workload:
 class Setup:
     """The rows that a comparison measures, and the hardware that it emulates.
 
+    :ivar sorts: the spinning disks sort their waiting reads.
     :ivar link_megabits: of the client's link, or 0 for no limit.
     :ivar slowdown: the disks and the link are slowed by this factor, so that few cores do not limit a fast setup.  The
         rates that are printed are multiplied by it.
@@ -81,6 +82,7 @@ class Setup:
     slowdown: int = 1
     without_sha: bool = False
     program_scale: float = 1.0
+    sorts: bool = True
 
 
 WORKLOADS = {
@@ -224,7 +226,7 @@ def start(sides: Sequence[Side], setup: Setup) -> dict[str, list[float]]:
     memory = {}
     for side in sides:
         if setup.spinning:
-            side.use_spinning_disks(setup.slowdown)
+            side.use_spinning_disks(setup.slowdown, setup.sorts)
         if setup.without_sha:
             side.hide_sha_instructions()
         side.begin()
@@ -239,12 +241,6 @@ def start(sides: Sequence[Side], setup: Setup) -> dict[str, list[float]]:
             side.start_again()
         side.pace_disks()
     return memory
-
-
-def take_rows(figures: Figures, prefix: str) -> Figures:
-    """Remove the rows that begin with the prefix, and return them without it and without the unit of their rate."""
-    rows = [row for row in figures if row.startswith(prefix)]
-    return {row.removeprefix(prefix).removesuffix("/s"): figures.pop(row) for row in rows}
 
 
 def compare(setup: Setup, systems: Sequence[Callable[[], Side]], rounds: int, scale: float) -> str:
@@ -284,6 +280,7 @@ def main() -> None:
     parser.add_argument("--before", metavar="PATH/TO/dfs", type=installed, help="a further column for another dfs")
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=DEFAULT_ROWS, help="default: %(default)s")
     parser.add_argument("--spinning", action="store_true", help="on emulated spinning disks; needs root and FUSE")
+    parser.add_argument("--unsorted", action="store_true", help=UNSORTED)
     parser.add_argument("--gigabit", action="store_true", help="the client is behind an emulated link; needs tc")
     parser.add_argument("--without-sha", action="store_true", help="the servers use no SHA instructions of x86")
     options = parse(parser)
@@ -292,6 +289,8 @@ def main() -> None:
         parser.error(f"on {options.machines} machines, choose among {', '.join(known)}")
     if options.gigabit and set(options.rows) & set(chain(*FOLDERS)):
         parser.error("--gigabit limits only S3, which `dfs put` and `dfs get` do not use; leave out their rows")
+    if options.unsorted and not options.spinning:
+        parser.error("--unsorted is for emulated disks; add --spinning")
     require_programs(options.rows)
     systems = [known[name] for name in known if name in chosen]
     if options.before:
@@ -299,7 +298,13 @@ def main() -> None:
 
     enter_own_network("bench.s3.compare")
     link_megabits = 1000 if options.gigabit else 0
-    setup = Setup(tuple(options.rows), options.spinning, link_megabits, without_sha=options.without_sha)
+    setup = Setup(
+        tuple(options.rows),
+        options.spinning,
+        link_megabits,
+        without_sha=options.without_sha,
+        sorts=not options.unsorted,
+    )
     print(compare(setup, systems, options.rounds, options.scale), flush=True)
 
 

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from random import Random
 from statistics import mean
 
-from bench.lab.disks import run
 from bench.s3.load import rate
 from bench.sides.side import BUCKET, Side
 from dfs.test.harness import pause, wait
@@ -57,9 +56,7 @@ class Heal:
 
     def replace_disk(self) -> None:
         """Empty the disk, and wait until healing has begun."""
-        with self._side.quick_disks():
-            self._side.stop()
-            run("find", self._disk, "-mindepth", "1", "-delete")
+        self._side.empty_disk(self._disk)
         self._side.drop_caches()
         self._side.launch()
         self._wait_for(BEGUN)

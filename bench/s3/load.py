@@ -41,7 +41,7 @@ def send(side: Side, connection: socket.socket, method: str, requests: Sequence[
     refusal or a wrong byte.
     """
     etag = b""
-    piece = bytearray(min(len(requests[0].body), PIECE) if requests else 0)
+    piece = bytearray(min(max((len(each.body) for each in requests), default=0), PIECE))
     with connection.makefile("rb") as answer:
         for done, (link, body, more) in enumerate(requests, 1):
             sent = body if method == "PUT" else body[:0]
@@ -60,7 +60,8 @@ def send(side: Side, connection: socket.socket, method: str, requests: Sequence[
                 if line[:5].lower() == b"etag:":
                     etag = line[5:]
             for offset in range(0, len(body) if method == "GET" else 0, len(piece)):
-                if answer.readinto(piece) != len(piece) or not piece.startswith(body[offset : offset + len(piece)]):
+                stored = body[offset : offset + len(piece)]
+                if answer.readinto(memoryview(piece)[: len(stored)]) != len(stored) or not piece.startswith(stored):
                     raise RuntimeError(f"{side.name} sent other bytes than were stored")
             if is_last and done < len(requests):
                 with connect(side) as another:

@@ -17,7 +17,7 @@ from bench.s3.folders import FOLDERS
 from bench.s3.streams import STREAMS
 from bench.sides.minio import Minio
 from bench.sides.serve import Dfs, OtherDfs
-from bench.sides.side import Side, enter_own_network, installed
+from bench.sides.side import UNSORTED, Side, enter_own_network, installed
 
 SETUPS = {
     "spinning": Setup(("64m-1", "1g", "rclone", "mc"), spinning=True, link_megabits=1000, program_scale=0.1),
@@ -52,12 +52,13 @@ def main() -> None:
     parser.add_argument("--rows", nargs="+", choices=rows, default=rows, help="in each setup that has them")
     parser.add_argument("--only", nargs="+", choices=COLUMNS, default=COLUMNS, help="these columns")
     parser.add_argument("--before", metavar="PATH/TO/dfs", type=installed, help="a further column for another dfs")
+    parser.add_argument("--unsorted", action="store_true", help=UNSORTED)
     options = parse(parser)
 
     chosen = {}
     for name in options.setups:
         if wanted := tuple(row for row in SETUPS[name].rows if row in options.rows):
-            chosen[name] = evolve(SETUPS[name], rows=wanted)
+            chosen[name] = evolve(SETUPS[name], rows=wanted, sorts=not options.unsorted)
             require_programs(wanted)
     if not chosen:
         parser.error("none of these setups has one of these rows")

@@ -72,19 +72,29 @@ class Files:
         return folder
 
 
-def run_client(side: Side, words: Sequence[str]) -> None:
-    """Run a program that must succeed.  rclone and mc know the system as ``s3``."""
-    environment = client_environment(side.url, side.keys, side.cluster.folder, "") | {
-        "RCLONE_CONFIG_S3_TYPE": "s3",
-        "RCLONE_CONFIG_S3_PROVIDER": "Minio",
-        "RCLONE_CONFIG_S3_ENV_AUTH": "true",
-        "RCLONE_CONFIG_S3_ENDPOINT": side.url,
-        "MC_HOST_s3": side.url.replace("//", f"//{':'.join(side.keys)}@"),
-        "MC_UPDATE": "off",
-        "RESTIC_PASSWORD": "bench",
-    }
-    done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False, timeout=3600)
-    require(done.returncode == 0, f"{' '.join(words)}: {done.stderr[-2000:]}")
+def alias(name: str, side: Side) -> dict[str, str]:
+    """Return the variables by which rclone and mc know a system under this name."""
+    remote = {"TYPE": "s3", "PROVIDER": "Minio", "ENDPOINT": side.url}
+    remote |= {"ACCESS_KEY_ID": side.keys[0], "SECRET_ACCESS_KEY": side.keys[1]}
+    variables = {f"RCLONE_CONFIG_{name.upper()}_{setting}": value for setting, value in remote.items()}
+    return variables | {f"MC_HOST_{name}": side.url.replace("//", f"//{':'.join(side.keys)}@")}
+
+
+def environment_of(side: Side) -> dict[str, str]:
+    """Return the environment of a system's clients.  rclone and mc know the system as ``s3``."""
+    variables = client_environment(side.url, side.keys, side.cluster.folder, "")
+    del variables["REQUESTS_CA_BUNDLE"]  # boto3 refuses an empty one
+    return variables | alias("s3", side) | {"MC_UPDATE": "off", "RESTIC_PASSWORD": "bench"}
+
+
+def run_client(side: Side, words: Sequence[str], **variables: str) -> str:
+    """Run a program that must succeed, and return its output."""
+    environment = environment_of(side) | variables
+    done = subprocess.run(
+        words, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=3600
+    )
+    require(done.returncode == 0, f"{' '.join(words)}: {done.stdout[-500:]}{done.stderr[-2000:]}")
+    return done.stdout
 
 
 def prepare(side: Side, upload: Upload, bucket: str, files: Files, scale: float) -> tuple[int, Callable[[], float]]:

@@ -6,7 +6,9 @@ import compileall
 import json
 import os
 import re
+import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import dfs
@@ -18,9 +20,13 @@ from dfs.test.harness import Process, require
 
 class Dfs(Side):
     """Runs `dfs serve` for a comparison.  It obeys the DFS_ settings of this process, so that a setting can be
-    tried."""
+    tried.
+
+    :ivar python: the interpreter that has this dfs.
+    """
 
     name = "dfs"
+    python = sys.executable
 
     def __init__(self, machines: Sequence[int], folder: str = "") -> None:
         super().__init__(machines, folder)
@@ -28,9 +34,9 @@ class Dfs(Side):
         self.cluster.command_timeout = 4 * 3600  # for jobs on millions of files
         self.cluster.environment |= {name: value for name, value in os.environ.items() if name.startswith("DFS_")}
 
-    def use_spinning_disks(self, slowdown: int = 1) -> None:
+    def use_spinning_disks(self, slowdown: int = 1, sorts: bool = True) -> None:
         """Also slows the default limit of repairs and conversions, so that it keeps its share of a disk."""
-        super().use_spinning_disks(slowdown)
+        super().use_spinning_disks(slowdown, sorts)
         if slowdown > 1:
             default = NODE_MOVE_RATE.parse(NODE_MOVE_RATE.default)
             self.cluster.environment.setdefault(NODE_MOVE_RATE.name, str(default // slowdown))
@@ -58,6 +64,11 @@ class Dfs(Side):
 
     def mount_command(self, folder: str) -> list[str]:
         return self.cluster.command("mount", folder, "--foreground", "--dir", self.cluster.dir)
+
+    def files_read_at_start(self) -> list[Path]:
+        """Also returns the segments, which a start may read and close again."""
+        segments = [path for own in self.disks for disk in own for path in Path(disk).glob("*/segments/*.seg")]
+        return [*super().files_read_at_start(), *segments]
 
     def settle(self) -> None:
         if obstacle := self.command("redundancy", "--wait")["obstacle"]:
@@ -88,6 +99,7 @@ class OtherDfs(Dfs):
     def __init__(self, machines: Sequence[int], program: str) -> None:
         super().__init__(machines)
         self.cluster.dfs_program = [program]
+        self.python = str(Path(program).resolve().with_name("python"))
 
 
 class EncryptedDfs(Dfs):

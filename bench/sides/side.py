@@ -9,29 +9,34 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from hashlib import sha256
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
 
+from bench.lab.disks import run
 from bench.lab.spinning import RATE, SEEK, SpinningDisk
 from dfs.gateway.s3.auth.signature import ALGORITHM, REGION, UNSIGNED, Signature, moment_of
 from dfs.gateway.test.links import presign
-from dfs.test.harness import DFS, Process, ServeCluster, require, wait
+from dfs.test.harness import DFS, Process, ServeCluster, pause, require, wait
 from dfs.test.harness.processes import TIMEOUT, kill_all
 
 BUCKET = "bench"
 PRIVATE = "10.77.0.1"  # exists only in the namespace of enter_own_network
+UNSORTED = "the emulated disks serve their reads in the order of arrival"  # the help of --unsorted
+MARK = f"{BUCKET}/mark"
+SETTLING = 1.0  # seconds for the work that follows a start
 
 
 def enter_own_network(module: str) -> None:
     """Start this program again in a network namespace that has only loopback, with PRIVATE as a further address.  In a
-    container, a MinIO of several processes does not start on 127.0.0.0/8."""
+    container, a MinIO of several processes does not start on 127.0.0.0/8.  The program also gets mounts of its own,
+    because a disk stays in use while a namespace of another program has a copy of its mount."""
     if "BENCH_OWN_NETWORK" not in os.environ:
         setup = f'ip link set lo up && ip address add {PRIVATE}/32 dev lo && BENCH_OWN_NETWORK=1 exec "$@"'
-        unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
+        unshare = ["unshare", "--net", "--mount", *(["--map-root-user"] if os.geteuid() else [])]
         os.execvp("unshare", [*unshare, "sh", "-c", setup, "sh", sys.executable, "-m", module, *sys.argv[1:]])
 
 
@@ -83,16 +88,17 @@ class Side:
         os.makedirs(path := os.path.join(self.cluster.folder, name), exist_ok=True)
         return path
 
-    def use_spinning_disks(self, slowdown: int = 1) -> None:
+    def use_spinning_disks(self, slowdown: int = 1, sorts: bool = True) -> None:
         """Mount an emulated spinning disk on the folder of each disk.  Call it before :meth:`begin`.
 
         :param slowdown: after :meth:`pace_disks`, seeks and transfers take so many times as long as on a real disk.
+        :param sorts: the drives sort their waiting reads.
         """
         self._slowdown = slowdown
         self.cluster.at_end((cleanup := ExitStack()).close)
         for disk in (Path(each) for own in self.disks for each in own):
             disk.rmdir()
-            self.drives.append(SpinningDisk(disk.parent, disk.name, cleanup, 32 << 30))
+            self.drives.append(SpinningDisk(disk.parent, disk.name, cleanup, 32 << 30, sorts=sorts))
 
     def pace_disks(self) -> None:
         """Give the emulated disks the speed at which they are measured."""
@@ -114,6 +120,35 @@ class Side:
         with self.quick_disks():
             for drive in self.drives:
                 drive.drop_cache()
+
+    def restart_cold(self) -> None:
+        """Restart the system, so that neither it nor the kernel has a name, an inode or a byte of its disks cached."""
+        with self.quick_disks():
+            self.wait_for("PUT", MARK)
+            self.halt()
+            self.launch()
+            self.wait_for("GET", MARK)
+            pause(SETTLING)
+            for drive in self.drives:
+                run("mount", "-o", "remount", drive.path)  # forgets the names
+                drive.forget(path for path in self.files_read_at_start() if path.is_relative_to(drive.path))
+
+    def halt(self) -> None:
+        """Stop the system, and mount its emulated disks anew."""
+        self.stop()
+        for drive in self.drives:
+            self.until(drive.unmount_if_free)
+            drive.mount()
+
+    def empty_disk(self, disk: str) -> None:
+        """Stop the system, and remove all files of a disk, as if it had been replaced."""
+        with self.quick_disks():
+            self.stop()
+            run("find", disk, "-mindepth", "1", "-delete")
+
+    def files_read_at_start(self) -> list[Path]:
+        """Return the files that the system has open.  A walk over the disks would fill the cache of inodes."""
+        return [Path(os.path.realpath(link)) for pid in self._pids() for link in Path(f"/proc/{pid}/fd").glob("*")]
 
     def busy_seconds(self) -> float:
         """Return the seconds that an emulated disk has spent on seeks and transfers, as the mean of all."""
@@ -200,14 +235,17 @@ class Side:
         key = self._signing_key(now)
         return [presign(method, self.url, name, self.keys[0], key, now, 3600).removeprefix(self.url) for name in names]
 
-    def signed_fields(self, method: str, name: str, body: memoryview | None, query: str = "") -> str:
+    def signed_fields(
+        self, method: str, name: str, body: memoryview | None, query: str = "", more: Mapping[str, str] | None = None
+    ) -> str:
         """Return the header lines that sign a request, together with its body if that is given.
 
         :param query: quoted, and sorted by name.
+        :param more: further fields, sorted by name.  Their names come after ``x-amz-date``.
         """
         now = time.time()
         digest = UNSIGNED if body is None else sha256(body).hexdigest()
-        fields = {"x-amz-content-sha256": digest, "x-amz-date": moment_of(now)}
+        fields = {"x-amz-content-sha256": digest, "x-amz-date": moment_of(now), **(more or {})}
         signed = {"host": f"{self.hosts[0]}:{self.port}"} | fields
         names = ";".join(signed)
 
@@ -224,10 +262,13 @@ class Side:
             key = hmac.digest(key, part.encode(), "sha256")
         return key
 
+    def _pids(self) -> list[int]:
+        return [pid for each in self.running for pid in each.family()]
+
     def _of_processes(self, name: str) -> list[str]:
         """Read the file of this name in /proc for each process of the system."""
         texts = []
-        for pid in (pid for each in self.running for pid in each.family()):
+        for pid in self._pids():
             with suppress(FileNotFoundError, ProcessLookupError):  # it has just ended
                 texts.append(Path(f"/proc/{pid}/{name}").read_text())
         return texts
