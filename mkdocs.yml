@@ -65,6 +65,7 @@ nav:
       - internals/upkeep.md
       - internals/coding.md
       - internals/recovery.md
+      - internals/mirrors.md
       - internals/copying.md
       - internals/gateway.md
       - internals/health.md

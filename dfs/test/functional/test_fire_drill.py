@@ -228,7 +228,7 @@ class ReleasedMirrorTests(StandInCase):
             self.assertEqual(checked["same"], len(source))  # the new file in place of the bucket
 
     def is_unrecorded(self, mirror, name, field):
-        """Whether doc/backups.md says that a backup of 0.6.0 does not give this value back."""
+        """Whether doc/internals/mirrors.md says that a backup of 0.6.0 does not give this value back."""
         came_by_s3 = name.startswith("home/s3/")
         if field in ("made", "last-modified", "listed") and not came_by_s3:
             return True

@@ -132,7 +132,7 @@ class MinioTests(GuideCase):
         own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
         self.environment |= own  # the flags count before them
         ours.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "site", "Value": "first"}]})
-        first, check, restore, take_over, *second_site = self.blocks("backups.md")[7:14]
+        first, check, restore, take_over, *second_site = self.blocks("internals/mirrors.md")[:7]
         self.type_with_secret(first)
         self.finish_round()
         self.assertEqual(self.type(check), ("4 same\n", ""))

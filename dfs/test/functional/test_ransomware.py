@@ -1,4 +1,4 @@
-"""doc/backups.md, typed as it is written: all files are overwritten, that is mirrored, and the source is lost."""
+"""The manual, typed as it is written: all files are overwritten, that is mirrored, and the source is lost."""
 
 import os
 from datetime import UTC, datetime
@@ -48,7 +48,7 @@ class RansomwareCase(GuideCase):
 class SecondClusterTests(RansomwareCase):
     def test_good_files_come_back(self):
         """They do from a copy that the first site pushed, whatever its login tries, and from one that was pulled."""
-        prepare, push, restore = self.blocks("backups.md")[14:17]
+        prepare, push, restore = self.blocks("internals/mirrors.md")[7:]
         self.start_cluster()
         self.start_cluster()
         first, second = self.machines
@@ -99,8 +99,8 @@ class VersionedBucketTests(RansomwareCase):
         Path(self.folder, ".aws/config").write_text(profile("rescue", *KEYS))
         for alias, keys in {"offsite": KEYS, "mirror": MIRROR_KEYS}.items():
             self.environment[f"MC_HOST_{alias}"] = self.url.replace("//", f"//{':'.join(keys)}@")
-        add = self.blocks("backups.md")[7].replace(KEYS[0], MIRROR_KEYS[0])
-        prepare, restore = self.blocks("backups.md")[17:]
+        add = self.blocks("internals/mirrors.md")[0].replace(KEYS[0], MIRROR_KEYS[0])
+        prepare, restore = self.blocks("backups.md")[7:]
         self.type(prepare)
         self.start_cluster()
         self.store(GOOD, "good")
