@@ -2,7 +2,7 @@
 
 A round of the reconciler takes a dozen requests, and a poll of a disk reads and decodes its files.  Both follow from
 little: the disks' files, the servers that run, and the leader's log and its opinion of the chunk servers.  The
-first difference in those brings the full work back.  Disks and servers are checked as often as before.  The leader is
+first difference in those brings the full work back.  Disks and servers are checked as often as ever.  The leader is
 asked less often, because it deals with failures by itself, and the reconciler acts only on those that last.
 
 It holds only for a healthy cluster whose members are all on this machine.  Otherwise rounds also measure how long

@@ -104,7 +104,7 @@ class Reporters:
         report = ReportStopping(status.number, status.who.incarnation, status.who.boot)
         try:
             await self._leader.call(report, SIGN_OFF_TIMEOUT, SIGN_OFF_TIMEOUT)
-        except DFSError as error:  # a leader of 0.6.0 does not know the request
+        except DFSError as error:  # the stop goes on, and the leader notices the silence
             _log.info("the leader was not told of this stop: {error}", error=error)
 
     def kick(self) -> None:

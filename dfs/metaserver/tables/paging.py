@@ -12,7 +12,7 @@ from dfs.codec.record import record
 
 PAGE_BYTES = 512 << 10  # about where a page ends, well below the largest frame
 MIN_PAGE_ENTRIES = 4
-"""Entries of a page that ends for time.  Released clients take an empty page of the present for the end, and their
+"""Entries of a page that ends for time.  A client may take an empty page of the present for the end, and its
 mount also takes one that has only the folder's marker."""
 
 

@@ -53,14 +53,14 @@ class ProblemKind(enum.StrEnum):
     METADATA_STORE = "metadata-store"  # the member
     METADATA_DAMAGED = "metadata-damaged"  # the member
     METADATA_DIFFERS = "metadata-differs"  # none
-    METADATA_OUTDATED = "metadata-outdated"  # none; releases before 0.5.0 raise it in the place of FORKED
+    METADATA_OUTDATED = "metadata-outdated"  # none; never raised
     FORKED = "forked"  # the evidence of the other branch: HOST:PATH, a server, or none; of a problem, none
     SPLIT_BRAIN = "split-brain"  # the host that serves by itself
     METADATA_SET_ASIDE = "metadata-set-aside"  # HOST:PATH
     READ_ONLY = "read-only"  # none; the whole cluster is that of `dfs serve --read-only`
     CLOCK = "clock"  # none
     CLONE = "clone"  # the chunk server
-    OUTDATED_FOLDER = "outdated-folder"  # the chunk server; only releases before 0.6.0 raise it
+    OUTDATED_FOLDER = "outdated-folder"  # the chunk server; never raised
     REPLACED_FOLDER = "replaced-folder"  # the former chunk server, as NAME/NUMBER
     UNUSED_FOLDER = "unused-folder"  # HOST:PATH
     EXPOSED_FOLDER = "exposed-folder"  # HOST:PATH
