@@ -69,6 +69,7 @@ nav:
       - internals/copying.md
       - internals/gateway.md
       - internals/health.md
+      - internals/rare-cases.md
       - internals/failures.md
       - internals/testing.md
       - internals/benchmarks.md
