@@ -302,7 +302,9 @@ class Servers:
                 self._launcher, wanted[name], self.restarts, lambda: self.has_leader, self._reactor.seconds
             )
             self._running[name].start()
-        self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
+
+        # The end of a removed server is not logged: its advice is for those who start servers by hand.
+        self._supervisor.keep(each for each in self._running.values() if each.kill_at is None and not each.is_removed)
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""

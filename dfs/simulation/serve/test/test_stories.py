@@ -565,6 +565,15 @@ class StoryTests(ServeCase):
         self.boot(lone, ONE)
         self.finish()
 
+    def test_log_of_a_retired_disk(self):
+        """The log says to unplug the disk, and nothing of the end of its chunk server and its member."""
+        nas = self.machine(4)
+        path, record = next((path, record_of(drive)) for path, drive in nas.drives.items() if record_of(drive).member)
+        self.assertTrue(self.do(self.owner.retire(record.name, 60.0)))
+        self.wait()
+        self.assertIn(f"{path} was removed from the cluster: unplug it", "".join(nas.log))
+        self.assertEqual([message for message in nas.log if message.startswith(record.name)], [])
+
     def test_retired_disk_is_unplugged_while_the_machine_waits(self):
         """The log has said to unplug it.  So its empty mount point is no problem once the other disks are there."""
         nas = self.machine(4)
