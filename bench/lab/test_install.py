@@ -324,7 +324,7 @@ class InstallTests(RealClusterCase):
         before = self.unit("InvocationID"), self.type("sudo systemctl cat dfs").stdout
         self.assertRegex(self.type("dfs disk add /mnt/disk4", code=7).stderr, r"`sudo /\S+/dfs disk add /mnt/disk4`")
         self.assertIn("should be mounted", self.type("sudo dfs disk add /mnt/disk4", code=2).stderr)
-        self.assertIn("also serves /mnt/disk1", self.install("--without /mnt/disk1", code=2).stderr)
+        self.assertIn("would run without /mnt/disk1", self.install("--without /mnt/disk1", code=2).stderr)
         self.assertIn("/etc/default/dfs", self.install("--without console", code=2).stderr)
         self.assertEqual((self.unit("InvocationID"), self.type("sudo systemctl cat dfs").stdout), before)
         self.assertIn("former settings", self.install("--cert=/no.pem", code=1).stderr)

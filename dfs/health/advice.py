@@ -49,10 +49,10 @@ FIND_UNREADABLE = Advice(
     (("dfs", "fsck"),),
 )
 DROP_UNREADABLE = Advice(
-    "A damaged file still counts after it was deleted or replaced, while the trash or the history keeps it.",
-    "If you can do without it, `dfs fsck` says how to erase it for good. This problem ends about a minute later.",
+    "Deleting or replacing a damaged file does not end this problem, because the trash or the history keeps the file.",
+    "If you can do without the file, `dfs fsck` says how to erase it for good. The problem ends about a minute later.",
 )
-WAIT_FOR_HEALING = Advice("Wait: it heals by itself.", is_wait=True)
+WAIT_FOR_HEALING = Advice("Wait: dfs repairs this by itself.", is_wait=True)
 WAIT_FOR_CONVERSION = Advice("Wait: files are being converted to the redundancy of their buckets.", is_wait=True)
 FIND_SINGLE_COPIES = Advice(
     "See which buckets have one copy.",
@@ -76,7 +76,7 @@ END_READ_ONLY = Advice(
 NAME_MORE_DISKS = Advice(
     "See which files are affected, and start `dfs serve --read-only` with more disks.", commands=(("dfs", "fsck"),)
 )
-NAME_FOLDER = "Type `sudo dfs disk add FOLDER`, or without a service start `dfs serve` with that folder as well."
+NAME_FOLDER = "Type `sudo dfs disk add FOLDER`. If dfs is not a service, restart `dfs serve` with that folder as well."
 ADD_DISK = {
     "": f"Mount the new disk. {NAME_FOLDER}",
     CONTAINER: "Add it to `volumes` and to `command` of the container, and type `docker compose up -d`.",
@@ -227,12 +227,13 @@ def make_free_space(facts: Facts) -> tuple[Advice, ...]:
         text = f"Or erase {ERASED[space.remedy].format(folder=space.place)} for good."
         is_of_trash = space.remedy in (Remedy.EMPTY_TRASH, Remedy.END_UPLOADS)
         preview = "dfs trash list" if is_of_trash else f"dfs history show {shlex.quote(space.place)}"
-        reason = f"That frees {space.gain}. Present files stay. Look at `{preview}` first. This asks before it erases."
+        reason = f"That frees {space.gain}. Your current files stay. Look at `{preview}` first. "
+        reason += "The command asks before it erases anything."
         return add, Advice(text, reason, (tuple(shlex.split(space.command)),))
 
     if space is not None and space.remedy is Remedy.REMOVE_MIRROR:
-        text = f"Let the mirror {space.place} catch up. This shows what holds it up, such as a disk that is away."
-        why = f"Deleted and replaced files keep their space until its next round, which frees {space.gain}."
+        text = f"Let the mirror {space.place} catch up. This command shows what delays it, such as an unplugged disk."
+        why = f"Deleted and replaced files keep their space until the mirror has caught up. That frees {space.gain}."
         catch_up = Advice(text, joined(why, holders), (("dfs", "mirror", "list"),))
         cost = "The backup stops until you add it again. The target keeps its files, and they are not copied again."
         remove = Advice("Or remove the mirror, which frees the same.", cost, (tuple(shlex.split(space.command)),))
@@ -264,11 +265,11 @@ def use_small_machine(host: str, layout: Layout, capacity: Capacity) -> Advice:
         figures = f"About {format_size(capacity.fits_in_all)} more fit in all, and {format_size(safe)} of that can "
         figures += "survive the loss of a machine."
 
-    use = "as a mirror, which is a backup, or with `dfs serve --witness` once there are two large machines"
+    use = f"{name} is too small to hold a copy of everything. Consider using it for a backup."
     if len(sizes) - len(small_machines(layout)) == 2:
-        use = "with `dfs serve --witness`, which votes and stores no files, or as a mirror, which is a backup"
-    better = f"It may serve you better {use}. `dfs manual grow a-smaller-machine` has the steps."
-    return Advice(text, joined(figures, better), link=GROWTH_PAGE)
+        use += " Or make it a witness with `dfs serve --witness`, so that dfs keeps running while one machine is off."
+    steps = "`dfs manual grow a-smaller-machine` has the steps."
+    return Advice(text, joined(figures, use, steps), link=GROWTH_PAGE)
 
 
 def use_small_machines(layout: Layout, capacity: Capacity) -> list[Advice]:
@@ -284,8 +285,9 @@ def scheme_without(full: Sequence[Disk], layout: Layout) -> list[Advice]:
     scheme = safe_scheme(machines)
     if not machines_survived(scheme, machines):
         return []
-    text = f"Or change to {scheme}, which survives that on the other disks, at {scheme.overhead:.2f} times the size."
-    reason = "Stored files would be converted too. This shows whether they fit."
+    text = f"Or change to {scheme}, which survives the loss of a machine without the full disks."
+    reason = f"Files then take {scheme.overhead:.2f} times their size. Stored files would be converted too. "
+    reason += "This command shows whether they fit."
     return [Advice(text, reason, (("dfs", "redundancy", "/", scheme.word, "--dry-run"),))]
 
 
@@ -333,13 +335,14 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, why_unused: str = "")
         return Advice(text, joined("The pod returns with an empty volume, which heals.", keep, why_unused, cause))
     if layout.starter is Starter.SERVE:
         there, how = _mount_again(disk, layout)
-        mount = f"its cable and mount it again, or mount an empty disk {there}."
+        mount = f"cable, and mount the disk again. If it is broken, mount an empty disk {there}."
         if why_unused and why_unused != sentence_of(nothing_mounted(disk.path)):
-            return Advice(why_unused, joined(f"If the disk is away or broken, check {mount}", how, keep, which, cause))
+            return Advice(why_unused, joined(f"If the disk is missing, check its {mount}", how, keep, which, cause))
         add = shlex.join(["sudo", "dfs", "disk", "add", disk.path or "FOLDER"])
-        owner = f"For a new disk type `{add}`, or without a service the `chown` that `dfs status` then prints."
+        owner = f"After you mount a new disk, type `{add}`. "
+        owner += "If dfs is not a service, type the `chown` command that `dfs status` then prints instead."
         owner = "" if layout.platform(disk.host) else owner  # the image gives an empty volume to its user
-        return Advice(f"Check {mount}", joined(how, owner, keep, which, why_unused, cause))
+        return Advice(f"Check the {mount}", joined(how, owner, keep, which, why_unused, cause))
 
     if disk.condition is DiskState.SOUND:
         return _start_again([disk], COUNTS_AGAIN)
@@ -372,14 +375,14 @@ def _mount_again(disk: Disk, layout: Layout) -> tuple[str, str]:
     mount."""
     if layout.platform(disk.host):
         return f"at the host's folder for {disk.path or 'it'}", "Then type `docker compose restart`."
-    return f"at {disk.path}" if disk.path else "in its place", "Neither needs a restart."
+    return f"at {disk.path}" if disk.path else "in its place", "You need not restart dfs."
 
 
 def take_out(disk: Disk, layout: Layout) -> list[Advice]:
     """Advise how to take out a read-only disk, as the step after :func:`mend_disk`.  Empty for other disks."""
     if disk.condition is not DiskState.READ_ONLY or disk.is_lost:
         return []
-    otherwise = "If files would be lost, leave it until they are copied. Add a disk if the others cannot take them."
+    otherwise = "If files would be lost, wait until they are copied. If the other disks cannot take them, add a disk."
     if layout.starter is not Starter.SERVE:
         text = f"If no file would be lost, stop {disk.name}, repair or replace its disk, and start it."
         return [Advice(text, otherwise)]
@@ -387,7 +390,7 @@ def take_out(disk: Disk, layout: Layout) -> list[Advice]:
         text = f"If no file would be lost, delete its claim and the pod {layout.machine_name(disk.host)}."
         return [Advice(text, otherwise)]
     how = f" with `{shlex.join(['sudo', 'umount', '-l', disk.path])}`" if disk.path else ""
-    then = "Then repair its file system and mount it again, or mount an empty disk there. Neither needs a restart."
+    then = "Then repair its file system and mount it again, or mount an empty disk there. You need not restart dfs."
     if layout.platform(disk.host):
         how = " on the host"
         then = "Stop the container first. Repair or replace the disk, and start the container."
@@ -429,7 +432,8 @@ def start_machine(host: str, layout: Layout) -> Advice:
 def regain_witness(member: Member, layout: Layout) -> tuple[Advice, ...]:
     check = Advice(f"Check that {layout.machine_name(member.host)} can be reached, and that `dfs serve` runs there.")
     remove = ("dfs", "meta", "remove", "--name", member.name)
-    return check, Advice("If it is lost, join another witness. Or go on without one.", commands=(remove,))
+    text = "If that machine is lost, join another witness. To go on without a witness, remove the lost one."
+    return check, Advice(text, commands=(remove,))
 
 
 def _start_again(servers: Sequence[Disk | Member], reason: str) -> Advice:
@@ -608,7 +612,8 @@ def upgrade(where: str) -> Advice:
 
 def announce_maintenance(disks: Sequence[Disk]) -> Advice:
     lines = _commands(("dfs", "node", "maintenance", disk.name, "--for", "10m") for disk in disks)
-    return Advice("Wait, or announce maintenance.", "During maintenance dfs makes no new copies.", lines)
+    text = "Wait for an answer. If you have stopped a disk on purpose, put it into maintenance."
+    return Advice(text, "dfs does not replace the copies on a disk that is in maintenance.", lines)
 
 
 def regain_quorum(layout: Layout) -> Advice:
@@ -616,7 +621,7 @@ def regain_quorum(layout: Layout) -> Advice:
 
     A lower scheme would let uploads in too, but it would lower the redundancy of the stored files as well.
     """
-    how = f"A new mount point must be added. {NAME_FOLDER}"
+    how = f"dfs does not find a disk at a new mount point by itself. {NAME_FOLDER}"
     reason = ""
     if layout.platform():
         reason = ADD_DISK[layout.platform()]
@@ -679,7 +684,7 @@ def _stop_clone(disk: Disk, layout: Layout) -> Advice:
 
 def _replace_slow_disk(disk: Disk | None, layout: Layout) -> list[Advice]:
     """Advise to find out why a disk is slow, and else to replace it.  ``disk`` is None for a metadata disk."""
-    check = "Check its cable and `smartctl -a`, and replace the disk unless another program keeps it busy."
+    check = "Check the disk's cable and `smartctl -a`. If no other program keeps the disk busy, replace it."
     if disk is None:
         return [Advice(check, "The metadata servers on the other disks take over its work where they can.")]
     meanwhile = "Uploads and reads avoid it where they can. dfs uses it as before once it is fast again."
@@ -878,15 +883,15 @@ def precautions(facts: Facts) -> list[Advice]:
     todo = []
     if len(layout.drives) == 1:
         if any(alarm.kind == ProblemKind.UNUSED_FOLDER for alarm in facts.alarms):  # it does not tell the folder's role
-            reason = "Fix the folder that is not used. Unless it is that of --metadata, it is that second disk."
+            reason = "Fix the folder that is not used. It then becomes the second disk, unless it is for --metadata."
             todo.append(Advice("The files need a second disk to survive the loss of one.", reason, link=GROWTH_PAGE))
         else:
             todo.append(add_disk(layout, "Add a second disk.", "Then your files can survive the loss of one."))
     elif len(layout.machines) == 1 and facts.lacks_backup:
         reason = "All disks are in one machine, so fire or theft would take them all."
-        todo.append(Advice("Add a machine or a mirror.", reason, link=GROWTH_PAGE))
+        todo.append(Advice("Add a backup or a second machine.", reason, link=GROWTH_PAGE))
     if facts.notifies_nobody:
-        reason = "Nobody is told when a disk dies; `dfs notify add` changes that."
+        reason = "Nobody is told when a disk dies. To get a message, run `dfs notify add URL`."
         todo.append(Advice("Set up notifications.", reason, link="#/notifications"))
     return [*_better_scheme(facts), *todo, *_faster_metadata(facts), *_superseded_metadata(facts)]
 
@@ -961,11 +966,11 @@ def repair_copy(mirrors: Iterable[MirrorStatus]) -> Iterator[Advice]:
     for mirror in (each for each in mirrors if each.test_problem):
         address = address_of(mirror.target)
         flags = tuple("--to" if word == "--from" else word for word in mirror.target_flags)
-        text = "Read the whole copy, and mend it."
+        text = "Check the whole backup, and repair it."
         if mirror.is_stored:
             address, flags = "", ()
         elif address.startswith("dfs:") and "--to" not in flags:
-            text = "At the second site, read the whole copy, and mend it."
+            text = "At the second site, check the whole backup, and repair it."
             flags += ("--from", "FILE")
         command = ("dfs", "mirror", "check", mirror.name, *filter(None, [address]), "--repair", *flags)
         yield Advice(text, "The weekly test reads only a sample, so more files may be damaged.", (command,))
@@ -977,7 +982,7 @@ def restore_lost(mirrors: Iterable[MirrorStatus]) -> tuple[Advice, ...]:
     usable = [each for each in usable if each.is_stored or address_of(each.target)]
     whole = [each for each in usable if each.folder == ALL_BUCKETS]
     whole.sort(key=lambda each: bool(each.left_out))
-    reason = "This replaces only files that cannot be read, and checks each against its recorded digest."
+    reason = "This command replaces only the files that cannot be read, and verifies their checksums."
     lines = []
     for mirror in (whole[:1] or usable)[:MAX_COMMANDS]:
         address = mirror.name if mirror.is_stored else address_of(mirror.target)
@@ -987,4 +992,4 @@ def restore_lost(mirrors: Iterable[MirrorStatus]) -> tuple[Advice, ...]:
         lines.append(("dfs", "mirror", "restore", address, "--lost", *flags))
     if any(SECOND_LOGIN in words for words in lines):
         reason += f" {SECOND_LOGIN} is a file with a login that may read and list the copy at the second site."
-    return (Advice("Restore the files that stay lost from the mirror.", reason, tuple(lines)),) if lines else ()
+    return (Advice("If files stay unreadable, restore them from the backup.", reason, tuple(lines)),) if lines else ()

@@ -14,7 +14,10 @@ from dfs.runtime.container import CONTAINER, POD
 from dfs.runtime.disk_names import is_metadata_disk
 
 UNKNOWN_KEY_FILE = "KEY_FILE"
-BESIDE_SERVE = "Type it as the user of `dfs serve`, or as one with sudo beside a service. dfs need not be stopped."
+BESIDE_SERVE = (
+    "Type the command as the user who runs `dfs serve`. If dfs is a service, any user who may use sudo can type it. "
+    "You need not stop dfs."
+)
 PLACES = {CONTAINER: "in the container on {}", POD: "in the pod {}"}
 
 

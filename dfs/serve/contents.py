@@ -269,7 +269,7 @@ def _why_not_here(folder: Folder) -> str:
     if not folder.minio_drive:
         return ""
     hidden = os.path.join(folder.minio_drive, BESIDE_MINIO)
-    return f"lies in a drive of MinIO, which would show it as an empty bucket and could erase it: name {hidden}"
+    return f"lies in a drive of MinIO, which would show it as an empty bucket and could erase it: use {hidden} instead"
 
 
 def _why_unusable(folder: Folder, names: set[str]) -> str:
@@ -281,7 +281,7 @@ def _why_unusable(folder: Folder, names: set[str]) -> str:
         return f"has lost its {DISK_FILE}: {records.KEEP}"
     hidden = os.path.join(path, BESIDE_MINIO)
     if BESIDE_MINIO in strangers:
-        return f"has a folder of dfs in it: name {hidden}"
+        return f"has a folder of dfs in it: use {hidden} instead"
     if folder.minio_drive:
         return _why_not_here(folder)
     if MINIO_FOLDER in strangers:
@@ -292,5 +292,5 @@ def _why_unusable(folder: Folder, names: set[str]) -> str:
     if strangers:
         return f"is not empty ({min(strangers)}): name a new folder in it, such as {os.path.join(path, 'dfs')}"
     if not folder.is_writable:
-        return f"cannot be written: mount it writable, and run `{_chown(path=path)}`"
+        return f"cannot be written: run `{_chown(path=path)}`. If the disk is read-only, mount it writable first"
     return ""

@@ -22,12 +22,12 @@ class Cause(enum.Enum):
     MISSING = "is missing: mount its disk there, or a new one"
     NO_FOLDER = (
         "is missing on the disk that is mounted there: if that is a new disk, create the folder with "
-        "`sudo mkdir {path}`; otherwise mount the right disk"
+        "`sudo mkdir {path}`. Otherwise mount the right disk"
     )
     UNMOUNTED = f"is an empty folder where a disk should be mounted: mount it {ANY_EMPTY_FOLDER}"
     UNMOUNTED_ON_HOST = f"{ON_HOST} {ANY_EMPTY_FOLDER}"
     TRANSIENT = "would be deleted with the container, so nothing is stored there: use the volume {} instead"
-    SAME_DEVICE = "is on the same disk as {}, so both count as one and it stays unused"
+    SAME_DEVICE = "is on the same disk as {}, and is not used: give dfs only one folder on each disk"
     UNSAFE = f"{{}} {ANY_FOLDER}"
     IN_POOLED_DISK = (
         "is where the pool keeps the files of {}, which dfs already uses: leave this folder as it is, "
@@ -39,7 +39,7 @@ class Cause(enum.Enum):
     RETIRED = "was removed from the cluster: unplug it, or erase it to use it as a new disk"
     NO_KEY = (
         "has no usable key in cluster.key: add another disk of its cluster to the command, and dfs takes the key "
-        "from there; or copy that file from another machine of the cluster, or from your backup"
+        "from there. If there is none, copy cluster.key from another machine of the cluster, or from your backup"
     )
     OTHER_CLUSTER = "belongs to another cluster and is not used: if that is the wrong disk, mount the right one"
     CLONE = "is a clone or a second mount of {} and is not used"

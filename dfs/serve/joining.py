@@ -68,9 +68,8 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
             raise
         raise Unavailable(error.message, UNREACHABLE.format(hosts=hosts_of(login)), error.nodes) from error
     except (PermissionDenied, FileNotFound) as error:
-        raise InvitationRefused(
-            "the invitation was used already, or has expired", "`dfs invite` makes a new one", 7
-        ) from error
+        hint = "to get a new one, run `dfs invite` on a machine of the cluster"
+        raise InvitationRefused("the invitation was used already, or has expired", hint, 7) from error
     machine.key = key
     addresses = {each.name: each.address for each in members.members}
     machine.config = MachineConfig(members=addresses, epoch=epoch_of(members.term))

@@ -392,7 +392,8 @@ class Machine:
             await self.poll_once()
         for disk in self.disks:
             if disk.failure == IN_USE:
-                raise CommandFailed(f"{disk.path} {IN_USE}", "stop that one first", 4)
+                hint = "stop the other `dfs serve` first. If it is the service, run `sudo systemctl stop dfs`"
+                raise CommandFailed(f"{disk.path} {IN_USE}", hint, 4)
         if not any(disk.saved for disk in self.disks):
             raise CommandFailed("; ".join(f"{disk.path} {disk.problem}" for disk in self.disks if disk.problem))
 

@@ -40,8 +40,8 @@ STORED_AS = {"config": "notes"}
 """The fields of a record that have another name in the file."""
 
 KEEP = (
-    "if `dfs status` says that no file is lost without this disk, erase it and it is filled again; "
-    "otherwise keep it as it is, and see `dfs manual something-is-wrong`"
+    "if `dfs status` says that no file is lost without this disk, erase the disk, and dfs fills it again. "
+    "Otherwise keep the disk as it is, and see `dfs manual something-is-wrong`"
 )
 """What to do with a disk that has files and no usable record. It may hold their only copies."""
 

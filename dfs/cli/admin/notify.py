@@ -20,7 +20,7 @@ from dfs.client.events.sender import MAX_BACKOFF
 from dfs.codec.text import read_line
 from dfs.protocol.messages import Delivery, EventRule, Notifications, NotifyTarget
 
-ADD_ONE = "add one with `dfs notify add URL`"
+ADD_ONE = "add a webhook with `dfs notify add URL`"
 
 
 async def add(client: Client, options: argparse.Namespace) -> int:
@@ -32,10 +32,8 @@ async def add(client: Client, options: argparse.Namespace) -> int:
         raise UsageError(error.message, error.hint or "see dfs notify add --help") from error
     _show(await client.notify.list(), options)
     if options.name and not options.json:
-        print(
-            f"`dfs notify events BUCKET --to {shlex.quote(options.name)}` sends it events; "
-            f"for S3 it is {arn_of(options.name)}"
-        )
+        print(f"to send events to this target, run `dfs notify events BUCKET --to {shlex.quote(options.name)}`")
+        print(f"in S3 clients, the ARN of this target is {arn_of(options.name)}")
     elif not options.json:
         print("`dfs notify test` sends a test")
     return 0
@@ -211,7 +209,7 @@ def _events_flags(parser: Parser) -> None:
 
 def _check_events(options: argparse.Namespace) -> None:
     if not options.bucket.strip("/") or "/" in options.bucket.removesuffix("/"):
-        raise UsageError("only a bucket has rules", "name that, and the rest with --prefix")
+        raise UsageError("only a bucket has rules", "name the bucket alone, and give the folder with --prefix")
     if (options.on or options.prefix or options.suffix) and (options.off or options.to is None):
         raise UsageError("--on, --prefix and --suffix describe a new rule", "use them with --to, and without --off")
 

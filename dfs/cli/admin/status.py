@@ -134,7 +134,7 @@ def unprotected_lines(health: Health) -> list[str]:
     if others := buckets[MAX_UNPROTECTED_NAMED:]:
         over = "over " * health.unprotected.is_cut
         named.append(f"and {over}{len(others)} more ({over}{format_size(sum(each.bytes for each in others))})")
-    hint = "`dfs mirror add NAME --all --to TARGET` adds one; `dfs mirror exempt BUCKET` marks a bucket that needs none"
+    hint = "run `dfs mirror add NAME --all --to TARGET`. If a bucket needs no backup, run `dfs mirror exempt BUCKET`"
     if are_awaited(health.unprotected, health.mirrors):
         hint = "a mirror has yet to finish the first copy"
     return [printable(f"backup  missing for {', '.join(named)}"), f"        {hint}"]
@@ -152,9 +152,9 @@ def mirror_line(mirror: dict[str, Any]) -> str:
     lag = format_duration(mirror["lag_seconds"])
     parts = ["current" if mirror["state"] == "current" else f"{lag} behind"]
     if mirror["state"] == "current" and mirror["problem"]:  # the target may be gone, with all that was copied
-        parts = ["no change waits"]
+        parts = ["nothing new to copy"]
     if mirror["copied_up_to_ms"] is None:
-        parts = [f"added {lag} ago, " + ("in its first round" if mirror["target"] else "has not run yet")]
+        parts = [f"added {lag} ago, " + ("making its first copy" if mirror["target"] else "has not run yet")]
     if mirror["refused"]:
         parts.append(f"{count(mirror['refused'], 'name')} refused")
     if mirror["held_deletes"]:

@@ -73,7 +73,7 @@ async def _key_file(client: Client, options: argparse.Namespace) -> str:
     if os.path.exists(KEY_FILE):  # `age` cannot read the key that 0.7.0 made for a plain backup
         return SECOND_KEY_FILE if options.encrypt and not read_key(KEY_FILE).is_for_encryption else KEY_FILE
     if other := await client.mirrors.keyed_mirror(options.name):
-        hint = "name its file with --backup-key FILE. If it is lost, name a new file"
+        hint = "give that key with --backup-key FILE. If the key is lost, name a new file, and dfs makes a new key"
         raise CommandFailed(f"this cluster has a backup key already, which the mirror {other} uses", hint, 2)
     return KEY_FILE
 
@@ -148,9 +148,9 @@ async def exempt(client: Client, options: argparse.Namespace) -> int:
     for each in await client.mirrors.list():
         change = f"dfs mirror change {shlex.quote(each.name)}"
         if options.off and bucket in each.left_out:
-            lines.append(f"The mirror {each.name} still leaves it out; `{change} --include {word}` changes that.")
+            lines.append(f"The mirror {each.name} still leaves it out. To copy it, run `{change} --include {word}`.")
         elif not options.off and each.folder == ALL_BUCKETS and bucket not in each.left_out:
-            lines.append(f"That does not stop the mirror {each.name}; `{change} --leave-out {word}` does.")
+            lines.append(f"The mirror {each.name} still copies it. To stop that, run `{change} --leave-out {word}`.")
     return shared.report(options, "\n".join(map(printable, lines)), folder=bucket, exempt=not options.off)
 
 
@@ -175,7 +175,8 @@ async def show(client: Client, options: argparse.Namespace) -> int:
         for each in mirrors:
             print_json(each)
     else:
-        print("\n".join(map(mirror_line, mirrors)) or "there is no mirror; `dfs mirror add` adds one")
+        none = "there is no mirror. To add a backup, run `dfs mirror add NAME --all --to TARGET`"
+        print("\n".join(map(mirror_line, mirrors)) or none)
     return 0
 
 
@@ -220,9 +221,8 @@ def _check_add(options: argparse.Namespace) -> None:
     if options.must_encrypt and not options.encrypt:
         raise UsageError("--encrypt does not go with --no-encrypt", "choose one")
     if options.must_encrypt and not (options.all and options.to):
-        raise UsageError(
-            "--encrypt works only with --all and --to", "--leave-out spares the buckets that you do not want"
-        )
+        hint = "give both. To skip a bucket, add --leave-out BUCKET"
+        raise UsageError("--encrypt works only with --all and --to", hint)
     if options.encrypt and options.to and not options.all:  # before the secret is asked for
         refusal = cannot_encrypt("a mirror of one bucket", options.to)
         raise UsageError(refusal.message, refusal.hint)

@@ -135,7 +135,7 @@ async def restore(options: argparse.Namespace, settings: Settings, runtime: Runt
 async def _restore_lost(options: argparse.Namespace, setup: Setup, printer: Printer) -> int:
     done = await restore_lost(setup, options.target, options.folder, options.force, options.at, _key(options))
     if not done.restored and not done.failed and not options.json:
-        printer.say("no file is known to be unreadable; `dfs fsck --repair` reads all files, and finds further damage")
+        printer.say("no file is known to be unreadable. To check all files for damage, run `dfs fsck --repair`")
         return 0
     title = f"restored {done.restored} of {count(done.restored + done.failed, 'unreadable file')}"
     code = printer.tally.finish(title, complete=done.is_complete)
@@ -186,7 +186,7 @@ async def times(options: argparse.Namespace, settings: Settings, runtime: Runtim
             time = show_local_time(each.time_ms) if each.time_ms else "no time: a bucket had no copy yet"
             print(printable(f"{each.at:<{width}}  {time}"))
     else:
-        print("the target keeps no finished round")
+        print("the target has no complete backup")
     return 0
 
 

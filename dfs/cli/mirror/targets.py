@@ -141,9 +141,8 @@ async def change(client: Client, options: argparse.Namespace) -> int:
     lines += [f"{name} may go on without history, and the status shows no problem for that"] * (not options.history)
     if options.leave_out or options.include:
         await client.mirrors.leave_out(name, options.leave_out, include=options.include)
-    lines += [
-        f"{name} leaves out {folder_title(each)}; the target keeps what it has of it" for each in options.leave_out
-    ]
+    kept = "The files that were copied before stay at the target."
+    lines += [f"{name} leaves out {folder_title(each)}. {kept}" for each in options.leave_out]
     lines += [f"{name} copies {folder_title(each)}" for each in options.include]
     if options.now:
         await client.mirrors.copy_now(name)

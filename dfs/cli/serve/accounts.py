@@ -92,7 +92,7 @@ def _link(link: str) -> None:
         raise CommandFailed(message) from error
     if not os.path.samefile(link, program()):
         cure = shlex.join(["sudo", "ln", "-sf", program(), link])
-        raise CommandFailed(f"{link} is another program, and stays; `{cure}` replaces it")
+        raise CommandFailed(f"{link} is another program, so dfs has left it alone. To replace it, run `{cure}`")
 
 
 # ---- the user of the service

@@ -363,7 +363,7 @@ def check_folders(paths: Collection[str]) -> None:
     """Raise UsageError for a word that cannot be the folder of a disk."""
     for path in paths:
         if re.match(r"[^/]+:/", path) or re.search(r"\{\d+\.\.\.\d+\}", path):
-            hint = "name local folders, as in /mnt/disk{1..4}; other machines join with `dfs invite`"
+            hint = "name folders of this machine, as in /mnt/disk{1..4}. To add another machine, use `dfs invite`"
             raise UsageError(f"{path} is not a folder", hint)
         if not path or "\n" in path:
             raise UsageError(f"{path!r} is not a folder", "")
@@ -378,7 +378,7 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError(*NO_DISK)
     check_folders(options.names)
     if options.dir:
-        raise UsageError("`dfs serve` takes no --dir", "name the folders plainly")
+        raise UsageError("`dfs serve` takes no --dir", "give the folders without a flag, as in `dfs serve /mnt/disk1`")
 
     if options.read_only:
         read_only.check(options)
@@ -408,7 +408,7 @@ def _check(options: argparse.Namespace) -> None:
     paths = dict.fromkeys(map(os.path.abspath, options.names))
     options.names = [path for path in paths if path != options.metadata]  # a pattern such as /mnt/* may have it too
     if paths and not options.names:
-        raise UsageError("the folder of --metadata gets no chunks", "name a data disk as well")
+        raise UsageError("the folder of --metadata stores no files", "name at least one disk for the files as well")
 
 
 def read_invitation() -> str:
@@ -580,8 +580,8 @@ def _check_address(options: argparse.Namespace) -> None:
 async def _warn_of_advertised(options: argparse.Namespace, runtime: Runtime, log: Callable[[str], None]) -> None:
     """Warn if --advertise does not name this machine.  That is no error: a VPN may come late, or a router forward."""
     if options.advertise and await network.lacks(options.advertise, runtime, network.why_not_free):
-        effect = "other machines reach this one as soon as it leads here, as when a VPN is up"
-        log(f"--advertise {options.advertise} is not an address of this machine now; {effect}")
+        effect = "Other machines can connect only if that address leads here. If it belongs to a VPN, start the VPN"
+        log(f"--advertise {options.advertise} is not an address of this machine now. {effect}")
 
 
 async def _install(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:

@@ -75,7 +75,7 @@ def plan(change: Change, takes_value: TakesValue, is_disk_add: bool) -> Plan:
     Raises CommandFailed.
     """
     if is_disk_add and not os.path.exists(UNIT_FILE):
-        hint = "start `dfs serve` with the new folder as well; `dfs manual grow add-a-disk` has the steps"
+        hint = "restart `dfs serve` with the new folder as well. `dfs manual grow add-a-disk` has the steps"
         raise CommandFailed("dfs is not installed as a service on this machine", hint, 2)
     if os.geteuid() != 0:
         again = f"`{shlex.join([*sudo.dfs_as(), *sys.argv[1:]])}`"
@@ -109,7 +109,8 @@ async def install(
     :param check_ports: raises CommandFailed if a port of the gateway is in use, and is none of those given.
     """
     if (options.existing or not plan.names_disks) and not is_there and not options.join:
-        raise CommandFailed("none of these folders is a disk of a cluster", "mount the disks; nothing was changed", 2)
+        hint = "mount the disks, and run this command again. Nothing was changed"
+        raise CommandFailed("none of these folders is a disk of a cluster", hint, 2)
     is_running = plan.is_installed and bool(await runtime.threads.run(systemd.present_start))
     own_ports = await runtime.threads.run(_ports_of, plan.before) if is_running else ()
     check_ports(own_ports)  # they are free after the restart
@@ -161,11 +162,11 @@ async def _check_disks(machine: Machine, new_disks: Collection[str], runtime: Ru
         if disk.path in new_disks and (trouble := machine.trouble(disk)):
             hint = "nothing was changed"
             if trouble.cause in (Cause.UNMOUNTED, Cause.UNSAFE):  # their messages name a flag of `dfs serve`
-                hint += f"; to give that flag, type `sudo dfs serve --install --any-folder {shlex.quote(disk.path)}`"
+                hint += f". To use --any-folder, type `sudo dfs serve --install --any-folder {shlex.quote(disk.path)}`"
             raise CommandFailed(trouble.message(disk.path), hint, 2)
     if machine.left_out() and len(machine.config.members) <= 2:
         hint = (
-            "give it with --metadata; to do without it, see `dfs manual serve put-the-metadata-on-an-ssd`. "
+            "give that folder with --metadata. To stop using it, see `dfs manual serve put-the-metadata-on-an-ssd`. "
             "Nothing was changed"
         )
         raise CommandFailed(f"the service would not start without the metadata on {machine.left_out()[0]}", hint, 2)
@@ -236,7 +237,7 @@ async def _start(plan: Plan, was_running: bool, runtime: Runtime) -> str:
         outcome = "has its former settings again" if plan.is_installed else "is not installed"
         if was_running:
             await runtime.threads.run(systemd.run, "systemctl", "start", SERVICE)
-        hint = "mend that, and run this command again; `sudo journalctl -u dfs` has more"
+        hint = "fix that error, and run this command again. `sudo journalctl -u dfs` shows the whole log"
         raise CommandFailed(f"{SERVICE} ended at its start, and {outcome}{ended}", hint) from None
 
 
@@ -300,9 +301,10 @@ def _left_out(named: Iterable[str], absent: Iterable[str]) -> list[str]:
     """
     missing = set(absent) - set(map(os.path.realpath, named))
     if there := sorted(filter(_is_disk, missing)):
-        hint = "to do without a disk, `dfs retire` or unmount it first. Nothing was changed"
-        raise CommandFailed(f"this machine also serves {', '.join(there)}, which the service would lack", hint, 2)
-    return [f"the disk that was at {path} is missing; `dfs retire` removes it" for path in sorted(missing)]
+        hint = "to take a disk out of the service, first run `dfs retire` for it, or unmount it. Nothing was changed"
+        raise CommandFailed(f"the service would run without {', '.join(there)}, which the cluster still uses", hint, 2)
+    advice = "If it is lost for good, remove it with `dfs retire`"
+    return [f"the disk that was at {path} is missing. {advice}" for path in sorted(missing)]
 
 
 def _is_disk(path: str) -> bool:

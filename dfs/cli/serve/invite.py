@@ -44,8 +44,9 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
     print(line, flush=True)
     print(
         "On the new machine, within an hour: dfs serve --join THIS-LINE DISK...\n"
-        "For a service, add --install, and begin with sudo and the whole path, such as /opt/dfs/bin/dfs.\n"
-        f"It works once, and gives access to all files. `dfs user remove {shlex.quote(login.user)}` takes it back.",
+        "For a service, use sudo and the full path: sudo /opt/dfs/bin/dfs serve --install --join THIS-LINE DISK...\n"
+        "The invitation works once, and gives access to all files. "
+        f"To cancel it, run `dfs user remove {shlex.quote(login.user)}`.",
         file=sys.stderr,
     )
     if is_loopback_only(login):

@@ -128,7 +128,10 @@ def _refuse_metadata_disk(word: str, members: Collection[Mapping[str, Any]]) -> 
             hint = f"stop `dfs serve` there, run `dfs meta remove --name {member}`, and erase its folder"
             raise CommandFailed(f"{word} is a witness, which has no data to move", hint, 2)
         if is_metadata_disk(name) and is_named:
-            hint = "start `dfs serve` without --metadata; for a service, `sudo dfs serve --install --without metadata`"
+            hint = (
+                "to stop using it, run `sudo dfs serve --install --without metadata`. "
+                "If dfs is not a service, restart `dfs serve` without --metadata"
+            )
             raise CommandFailed(f"{word} holds only metadata", hint, 2)
 
 
@@ -177,10 +180,10 @@ async def _drain_and_remove(
 
 def _print_progress(leaving: Collection[NodeInfo], refusal: BadRequest | None) -> None:
     left = sum(node.left_bytes for node in leaving)
-    why = "`dfs status` shows what the move waits for"
+    why = "if this does not shrink, `dfs status` says why"
     if refusal is not None:
         why = f"{refusal.message}; {refusal.hint}" if refusal.hint else refusal.message
-    print(f"{format_size(left)} left; {why}", file=sys.stderr)
+    print(f"{format_size(left)} left to move; {why}", file=sys.stderr)
 
 
 async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> int:
@@ -237,7 +240,8 @@ def _advise_service(retired: Collection[str], servers: Collection[Mapping[str, A
     in_use = {_path_of(each) for each in servers if each["name"] not in retired}  # a new disk may be at the same path
     flags = [word for path in sorted(set(map(_path_of, servers)) - in_use) for word in ("--without", path)]
     if flags and in_use:
-        print(f"Tell the service:  {shlex.join(['sudo', 'dfs', 'serve', '--install', *flags])}")
+        command = shlex.join(["sudo", "dfs", "serve", "--install", *flags])
+        print(f"To take the retired disks out of the service, run:  {command}")
 
 
 def _is_on_this_machine(server: Mapping[str, Any]) -> bool:
@@ -343,7 +347,7 @@ async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[Nod
     copies = max((each.policy.scheme.pieces for each in policies if each.policy), default=DEFAULT_COPIES)
     if len(staying) < copies:
         hint = "add a disk first, or choose a scheme for fewer disks with `dfs redundancy`" if staying else "add a disk"
-        raise CommandFailed(f"{count(len(staying), 'disk')} would be left, but files need {copies}", hint, 2)
+        raise CommandFailed(f"{count(len(staying), 'disk')} would be left, but the redundancy needs {copies}", hint, 2)
     size = sum(node.bytes for node in leaving)
     free = sum(node.free for node in staying)
     silent = [node.name for node in staying if not node.total]

@@ -105,7 +105,7 @@ async def first_start(invocation: str, runtime: Runtime) -> str:
     if has_ended:
         raise Ended(said)
     if not status:
-        hint = "it goes on trying, also after a boot; `sudo journalctl -u dfs -f` follows it"
+        hint = "the service keeps trying, also after a reboot. Watch its log with `sudo journalctl -u dfs -f`"
         raise CommandFailed(f"{SERVICE} is installed, but does not serve after {START_TIMEOUT:.0f} s{said}", hint, 5)
     return output or status
 

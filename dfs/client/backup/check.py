@@ -119,7 +119,7 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
     async with setup.folder_cluster() as client:
         mirror = (await client.mirrors.find(name)).mirror
         if not mirror.position and not mirror.is_whole:
-            raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "see `dfs mirror list`")
+            raise CommandFailed(f"the mirror {mirror.name} has not finished its first copy", "see `dfs mirror list`")
         if repair and mirror.doubted == RESTORED:
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
         async with open_location(await with_key_of(setup, client, name), target) as location:

@@ -88,7 +88,7 @@ async def _own_state(setup: Setup, client: BaseClient, mirror: Mirror, top: Loca
         raise FileNotFound(f"no mirror has written to {top.title}", "check the target")
     check_owner(state, cluster, mirror, top)
     if not mirror.position or state.added != mirror.added:
-        raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "see `dfs mirror list`")
+        raise CommandFailed(f"the mirror {mirror.name} has not finished its first copy", "see `dfs mirror list`")
     await check_descent(client, mirror.name, state)
     return state
 

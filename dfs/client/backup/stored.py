@@ -25,7 +25,7 @@ async def run_mirror(setup: Setup, options: MirrorOptions, machine: str = "") ->
         opened = await client.mirrors.open_target(options.name, machine)
     if opened.is_served and not machine:
         word = shell_word(options.name)
-        hint = f"`dfs mirror list` shows how far it is, and `dfs mirror change {word} --now` ends its pause"
+        hint = f"to copy the waiting changes at once, run `dfs mirror change {word} --now`"
         raise CommandFailed(f"`dfs serve` runs the mirror {options.name} already", hint)
 
     target = opened.target

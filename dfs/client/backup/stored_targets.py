@@ -134,8 +134,9 @@ def _check_endpoint(text: str) -> None:
 
 def _keeps(folder: m.MirrorTarget) -> str:
     days = (folder.keep_ms / 1000 or DEFAULT_KEEP) / 86_400
-    unless = "" if folder.keep_ms else ", unless it was given another time before"
-    return f"The folder keeps replaced and deleted files for {days:g} day{'s' * (days != 1)} of use{unless}."
+    keeps = f"The folder keeps replaced and deleted files for {days:g} day{'s' * (days != 1)}."
+    unless = "" if folder.keep_ms else " If you have set another time for this folder before, that time stays."
+    return f"{keeps} Only the days on which the backup runs count.{unless}"
 
 
 def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -> TargetTest:
@@ -452,7 +453,10 @@ class MirrorTargets(MirrorRecords):
         if is_foreign:
             if not take_over:
                 whose = "this cluster" if verdict.owner.startswith(cluster) else "another cluster"
-                hint = "choose another target; or restore what you need from it first, and then give --take-over"
+                hint = (
+                    "choose another target. "
+                    "To overwrite this one, restore what you need from it first, and then give --take-over"
+                )
                 holder = verdict.owner.partition(" ")[2]
                 raise FileExists(f"{target.address} holds the copy of the mirror {holder} of {whose}", hint)
             target = evolve(target, former_owner=verdict.owner)

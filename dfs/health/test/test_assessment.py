@@ -127,7 +127,7 @@ class VerdictTests(SynchronousTestCase):
         ):
             health = assess(given)
             self.assertIn("Some files cannot be read while /mnt/1 on nasa is away.", health.verdict.detail)
-            self.assertNotRegex(repr(health), "starts to heal|heals by itself|being checked|announce")
+            self.assertNotRegex(repr(health), "starts to heal|repairs this by itself|being checked|into maintenance")
         self.assertIn("starts to heal", assess(served("suspect", files=[COPIES])).verdict.detail)
 
     def test_complete(self):
@@ -392,7 +392,7 @@ class ProblemTests(SynchronousTestCase):
         disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
         for known in disks, disks[1:]:
             (problem,) = assess(evolve(given, layout=evolve(given.layout, disks=known))).problems
-            self.assertEqual([each.text for each in problem.advice], ["Wait: it heals by itself."])
+            self.assertEqual([each.text for each in problem.advice], ["Wait: dfs repairs this by itself."])
 
     def test_one_machine(self):
         """A machine that is gone is one problem with its disks, its member and its gateway."""
@@ -585,7 +585,7 @@ class AdviceTests(SynchronousTestCase):
         for folder, target, is_advised in (("*", "", True), ("other/", "s3://b", True), ("*", "s3://b", False)):
             mirror = MirrorStatus("m", folder, "", target, "first round", 1.0, 3600.0, None, 0, 0, "", None)
             advice = assess(served(hosts="aaaa", mirrors=(mirror,), unprotected=waiting)).advice
-            self.assertEqual(any("or a mirror" in each.text for each in advice), is_advised, (folder, target))
+            self.assertEqual(any("Add a backup" in each.text for each in advice), is_advised, (folder, target))
 
     @slow
     def test_speaks_of_serve(self):
@@ -635,12 +635,12 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("Keep the old disk, and bring it back.", replaced.problems[-1].sentence)
         for health in (replaced, assess(served("failed", files=[(ONE, (0,))], dead_in_ms=30_000))):
             said = repr((health.verdict, health.problems, health.advice))
-            self.assertNotRegex(said, "heals by itself|starts to heal|Healed in|being filled")
+            self.assertNotRegex(said, "repairs this by itself|starts to heal|Healed in|being filled")
 
     def test_replacement_is_too_small(self):
         """Waiting is advised only while all that is missing has a place.  Otherwise a disk is to be added."""
         for aside, counting, said, todo in (
-            (0, False, "the new disk is being filled", "Wait: it heals by itself."),
+            (0, False, "the new disk is being filled", "Wait: dfs repairs this by itself."),
             (2, False, "some of its data fits on no disk", "Add a disk."),
             (5, True, "some of its data fits on no disk", "Add a disk."),
         ):
@@ -656,7 +656,7 @@ class AdviceTests(SynchronousTestCase):
         """Only `dfs serve` names the user who must own a new disk.  The losses that are survived are further ones."""
         health = assess(served("dead", silent=[0], files=[SHARDS]))
         self.assertRegex(
-            health.problems[0].sentence, "at /mnt/1. Neither needs a restart. .*`sudo dfs disk add /mnt/1`.*`chown`"
+            health.problems[0].sentence, "at /mnt/1. You need not restart dfs. .*`sudo dfs disk add /mnt/1`.*`chown`"
         )
         self.assertNotIn("sudo chown", health.problems[0].sentence)
         refused = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 cannot be written: run `sudo chown anna /mnt/1`"),)
@@ -669,7 +669,7 @@ class AdviceTests(SynchronousTestCase):
             given = served("dead", silent=[0], files=[SHARDS])
             given = evolve(given, layout=evolve(given.layout, platforms=frozenset({("a", platform)})))
             self.assertRegex(sentence := assess(given).problems[0].sentence, step)
-            self.assertNotIn("Neither needs a restart", sentence)
+            self.assertNotIn("You need not restart dfs", sentence)
 
     def test_second_disk_is_refused(self):
         """The owner who has given a second disk is told how to mend it, and not to add one."""
@@ -708,7 +708,7 @@ class AdviceTests(SynchronousTestCase):
         lacking = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 has no usable key: copy it there"),)
         (problem,) = assess(served("dead", alarms=lacking)).problems
         self.assertEqual(problem.advice[0].text, "/mnt/1 has no usable key: copy it there.")
-        self.assertIn("If the disk is away or broken, check its cable", problem.advice[0].reason)
+        self.assertIn("If the disk is missing, check its cable", problem.advice[0].reason)
 
     def test_empty_mount_point(self):
         """The advice begins with the same step before and after `dfs serve` has reported that nothing is mounted."""

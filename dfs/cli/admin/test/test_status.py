@@ -111,7 +111,7 @@ class TextTests(SynchronousTestCase):
         lost = {"files": [(ONE, (0,))], "chunks": 1, "lost": 1}
         for states, more, happened, files, todo in (
             (["failed"], {}, "/mnt/1 on nasa has failed", "No file is lost", "mount an empty disk at /mnt/1"),
-            (["dead"], {"chunks": 5}, "/mnt/1 on nasa is missing", "No file is lost", "Check its cable"),
+            (["dead"], {"chunks": 5}, "/mnt/1 on nasa is missing", "No file is lost", "Check the cable"),
             (["read-only"], {}, "takes no more writes", "No file is lost", "dfs --dir d whatif --lose /mnt/1"),
             (["dead", "dead"], machine, "nasa does not answer", "No file is lost", "`dfs serve` runs there"),
             (["full"] * 4, {}, "The disks are full", "All files can be read", "Add a disk"),
@@ -209,7 +209,7 @@ class StatusTests(SynchronousTestCase):
         given = served("dead", hosts="aaaaa", chunks=5)
         disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
         health = assess(evolve(given, layout=evolve(given.layout, disks=disks)))
-        said = "^PROBLEM .* was replaced.*\nNothing needs you now.\n.*\nto do   Wait: it heals by itself.\n"
+        said = "^PROBLEM .* was replaced.*\nNothing needs you now.\n.*\nto do   Wait: dfs repairs this by itself.\n"
         self.assertRegex(show(health, self.look().document()), said)
 
     def test_age_of_the_backup(self) -> None:

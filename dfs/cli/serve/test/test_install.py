@@ -61,7 +61,7 @@ class InstallTests(SynchronousTestCase):
         options = SimpleNamespace(existing=False, join=None)
         installing = install.install(options, self.plan("--gateway=8000"), None, False, None, self.fail)
         error = self.failureResultOf(Deferred.fromCoroutine(installing), CommandFailed).value
-        self.assertEqual(error.hint, "mount the disks; nothing was changed")
+        self.assertEqual(error.hint, "mount the disks, and run this command again. Nothing was changed")
 
     def test_home_of_the_caller(self):
         """`sudo -E` passes on the caller's folders.  Root keeps its login and its notes in its own."""

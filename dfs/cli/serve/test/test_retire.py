@@ -107,7 +107,7 @@ class RemovalTests(SynchronousTestCase):
     def test_refused_again_and_again(self):
         """The command asks until the disk is removed, and meanwhile says why it waits."""
         self.assertEqual(self.successResultOf(self.retire(BadRequest, 15.0)), 0)
-        self.assertEqual(sys.stderr.getvalue(), "0 B left; nas-1 is draining\n")
+        self.assertEqual(sys.stderr.getvalue(), "0 B left to move; nas-1 is draining\n")
 
     def test_refusal_that_lasts(self):
         """It ends the command, so that a script does not wait for ever."""

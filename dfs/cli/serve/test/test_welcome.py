@@ -33,8 +33,8 @@ class WelcomeTests(SynchronousTestCase):
                 "room     95 B of files fit on 1 disk",
                 "Files have 1 copy by default. All files are on one disk. If that disk fails, the files are lost.",
                 "advice  Add a second disk. Then your files can survive the loss of one. "
-                "Mount the new disk. Type `sudo dfs disk add FOLDER`, "
-                "or without a service start `dfs serve` with that folder as well.",
+                "Mount the new disk. Type `sudo dfs disk add FOLDER`. "
+                "If dfs is not a service, restart `dfs serve` with that folder as well.",
             ],
         )
 

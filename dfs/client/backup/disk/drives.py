@@ -106,8 +106,8 @@ def rights_hint(path: str, error: DiskError) -> str:
         return "repair the file system, and mount it writable"
     user = shell_word(_user_name(os.geteuid()))
     word = shell_word(path)
-    give = f"`sudo mkdir -p {word}; sudo chown -R {user} {word}`, or on exFAT with the mount option uid={user}"
-    return f"give the folder to {user} with {give}"
+    give = f"`sudo mkdir -p {word}; sudo chown -R {user} {word}`"
+    return f"give the folder to {user} with {give}. On exFAT, mount the disk with the option uid={user} instead"
 
 
 def is_unmounted(path: str, mount_point: str, expected: set[str]) -> bool:

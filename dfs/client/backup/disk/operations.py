@@ -30,7 +30,7 @@ PAGE_KEYS = 1000
 KEPT_HEADERS = (f"{META}dfs", "content-type")
 """The beginnings of the headers that are stored.  The others repeat a file's record for clients of S3."""
 
-DAMAGED = "`dfs mirror check NAME --repair` copies it again; a restore may find an earlier one with --at"
+DAMAGED = "to copy the file again, run `dfs mirror check NAME --repair`. To restore an earlier version, add --at"
 
 Answer = dict[str, Any]
 

@@ -82,7 +82,8 @@ async def open_copy(
     async def load(present: Location) -> Copy:
         copy = (await load_with(present, key, client, partial(_load, at=at)))[1]
         if key and not (isinstance(copy.present, BucketLocation) and copy.present.encryption):
-            raise UsageError(f"{present.title} is not encrypted", "leave the backup key out; only --all needs it there")
+            hint = "leave the backup key out. An unencrypted backup needs the key only with --all"
+            raise UsageError(f"{present.title} is not encrypted", hint)
         return copy
 
     check_location(address)
@@ -107,7 +108,7 @@ async def _load(present: Location, at: str | None) -> Copy:
     if at is not None:
         return Copy(present, *await past.as_of(present, at))
     if (state := await present.load()) is None:
-        hint = "give the target of `dfs mirror run`; `dfs sync` copies any folder"
+        hint = "give the name of a mirror, or its target. To copy a folder that is not a backup, use `dfs sync`"
         raise FileNotFound(f"no mirror has written to {present.title}", hint)
     return Copy(present, present, state)
 
@@ -141,7 +142,7 @@ async def _narrowed(copy: Copy, at: str | None) -> Copy:
         async for _ in listing_of(copy.location, path):
             return Copy(copy.present, copy.location, copy.state, path)
     has = "has" if at is None else "had at that time"
-    hint = "check the name; `dfs mirror times` lists the times that --at can take"
+    hint = "check the name. For a file that was deleted, give --at an earlier time from `dfs mirror times`"
     raise FileNotFound(f"{copy.present.title} {has} no file or folder {copy.path}", hint)
 
 

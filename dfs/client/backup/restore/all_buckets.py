@@ -111,7 +111,7 @@ async def restore_all(
     async with setup.folder_cluster() as client, open_location(setup, copy) as opened:
         top, state = await load_with(opened, key, client, load)
         if state is None:
-            raise FileNotFound(f"no mirror has written to {top.title}", "give the target of `dfs mirror run`")
+            raise FileNotFound(f"no mirror has written to {top.title}", "give the name of a mirror, or its target")
         if state.folder != m.ALL_BUCKETS:
             hint = f"restore it with `dfs mirror restore {shell_word(copy)} dfs:FOLDER`"
             raise UsageError(f"{top.title} is the copy of one bucket, {title_of(state.folder)}", hint)
@@ -171,7 +171,7 @@ class _Restore:
         if self._versioned:
             have = "has" if self._versioned == 1 else "have"
             self._observer.warn(
-                f"{count(self._versioned, 'bucket')} {have} versioning; a backup holds no older versions"
+                f"{count(self._versioned, 'bucket')} {have} versioning, but a backup holds no older versions"
             )
 
         if users is not None and saved is not None:
@@ -239,7 +239,7 @@ class _Restore:
     async def _end_without_users(self) -> None:
         if not self._gives_users:
             message = "this cluster is in use, so it gets only files, and no users, keys or public access"
-            self._observer.warn(message, "--rights names them, and brings them back")
+            self._observer.warn(message, "to restore those too, add --rights, which lists them and asks first")
         elif self._awaits_users and (self._catalog.has_users or self._catalog.has_keys):
             hint = "run the same command with --backup-key FILE, or add them again with `dfs user add`"
             self._fail("the users and their keys", DFSError("they cannot be read without the backup key", hint))
@@ -333,7 +333,7 @@ class _Restore:
             await client.users.protect()
         if catalog.is_encrypted and not access.at_rest:
             hint = "to encrypt them, begin again with `dfs serve --disk-key-file`"
-            self._observer.warn("the former cluster had encrypted disks, and this one does not promise that", hint)
+            self._observer.warn("the former cluster had encrypted disks, but this one does not require them", hint)
 
     # ---- one bucket
 
@@ -502,7 +502,7 @@ class _Restore:
         warn = self._observer.warn
         self._missing += missing
         if not state.position:
-            self._fail(title, DFSError("the mirror never finished its first round, so files are missing"))
+            self._fail(title, DFSError("the mirror never finished its first copy, so files are missing"))
         for path in (path for path, size in state.owed.items() if size >= 0):
             warn(f"{folder}{path} could not be copied, so it is missing or outdated")
         if missing:

@@ -16,10 +16,10 @@ from dfs.client.sync.observer import SyncObserver
 
 def unfinished_round(copy: Location) -> DFSError:
     """The error for the copy of a bucket that is of no single moment."""
-    message = "a round has begun and not finished, so its copy is of no single moment"
+    message = "the mirror has not finished its last update, so the backup may mix older and newer files"
     if copy.is_past:
         return DFSError(message, "let the mirror finish and restore again, or choose another time for --at")
-    return DFSError(message, "let the mirror finish, or restore the last finished round with `--at now`")
+    return DFSError(message, "add `--at now` to restore the last complete backup, or let the mirror finish first")
 
 
 class Dating:

@@ -107,7 +107,7 @@ class Inventory:
 def _recovered(location: Location, state: State, missing: int, undone: int = 0) -> Recovered:
     if missing:
         message = f"{location.title} lacks at least {count(missing, 'file')} that the mirror recorded"
-        hint = "they were refused, removed there, or deleted by an unfinished round; try `dfs mirror restore --at TIME`"
+        hint = "they could not be copied, or were deleted at the target. Try `dfs mirror restore --at TIME`"
         location.setup.observer.warn(message, hint)
     return Recovered(state.folder, state.position_ms if state.position else None, missing, undone)
 
@@ -121,7 +121,7 @@ async def _state_of(location: Location, state: State | None = None) -> State:
         hint = "restore it with `dfs mirror restore --all`, or add the name of one bucket to the address"
         raise UsageError(f"{location.title} is a copy of all buckets", hint)
     if not state.position:
-        warn("the mirror never finished its first round, so files are missing")
+        warn("the mirror never finished its first copy, so files are missing")
     for path in (path for path, size in state.owed.items() if size >= 0):
         warn(f"{state.folder}{path} could not be copied, so it is missing or outdated")
     return state
@@ -131,7 +131,7 @@ async def _put_to_use(client: BaseClient, prefix: str, state: State, warn: Calla
     with suppress(FileExists):
         await client.folders.make(prefix)  # a bucket stays while it is empty
     if prefix != top_folder(prefix):
-        warn(f"{prefix} is not a top folder, so it does not get the settings of {state.folder}")
+        warn(f"{prefix} is not a bucket, so it does not get the settings of {state.folder}")
         return
     rest = await apply_settings(client, prefix, state.settings)
     if rest.left:
@@ -351,7 +351,7 @@ async def fetch(
 
 
 def name_is_taken() -> FileExists:
-    return FileExists("another file has this name", "--force replaces it, or name another folder to keep both")
+    return FileExists("another file has this name", "to replace it, add --force. To keep both, name another folder")
 
 
 def written_ms(entry: Entry) -> int:

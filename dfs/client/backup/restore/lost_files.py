@@ -37,7 +37,7 @@ LOCK_MARGIN_MS = 5000  # a retention that ends sooner might have ended when the 
 CHUNKS_AT_ONCE = 2  # of one file; the line to the copy is slower than the cluster
 
 NOT_THERE = "it cannot be read, and the copy does not have it"
-TRY_EARLIER = "`dfs mirror times` lists earlier copies, which --at takes"
+TRY_EARLIER = "to try an earlier copy, give --at a time from `dfs mirror times`"
 
 
 async def restore_lost(
@@ -158,7 +158,7 @@ class Repair:
             except OtherBytes as error:
                 if not self._force:
                     message = f"it cannot be read, and the copy has another version: {error.message}"
-                    raise ChunkUnreadable(message, f"--force takes that version; {TRY_EARLIER}") from None
+                    raise ChunkUnreadable(message, f"to take that version, add --force. Or, {TRY_EARLIER}") from None
                 return await self._take_other_version(info, path, listed)
         except (Unavailable, ClusterFull):
             raise

@@ -29,7 +29,7 @@ from dfs.protocol.messages import ADMIN, ALL_BUCKETS
 from dfs.protocol.security.backup_keys import BackupKey, SavedUsers
 from dfs.runtime.errors import CommandFailed, UsageError
 
-NO_ROUND = "the mirror has not finished its first round, so files are missing"
+NO_ROUND = "the mirror has not finished its first copy, so files are missing"
 
 
 async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialResult:

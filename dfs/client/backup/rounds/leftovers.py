@@ -20,7 +20,7 @@ from dfs.client.sync.route import FlatRoute
 MAX_LEFTOVERS = 100_000
 """So many of one folder are kept in memory, and so deleted in one go."""
 
-PRUNE_HINT = "a restore brings such files back; if they were deleted on purpose, run `dfs mirror prune`"
+PRUNE_HINT = "a restore would bring these files back. If you deleted them on purpose, run `dfs mirror prune`"
 
 
 @define

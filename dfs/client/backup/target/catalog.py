@@ -106,7 +106,7 @@ class Catalog:
             if len(bytes.fromhex(found.digest)) != 32 or (found.users and not found.sealed_users):
                 raise ValueError("the users are damaged")
         except (KeyError, TypeError, ValueError, binascii.Error) as error:
-            hint = "`dfs mirror restore --at` takes an earlier copy; to go on with the mirror, delete the file"
+            hint = "to restore an earlier copy, use `dfs mirror restore --at`. To resume the mirror, delete that file"
             raise StateDamaged(f"{where}{STATE} is damaged", hint, 6) from error
         return found
 

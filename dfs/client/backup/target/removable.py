@@ -121,7 +121,7 @@ def _objection(drives: Drives, path: str, disks: list[DiskInfo]) -> str:
         if (risk := risk_of(mount)) and risk.durability is Durability.TRANSIENT:
             return f"{path} is on {risk.description}."
         if mount.point == "/":
-            todo = "mount it before you add the mirror. Remove a mirror that was added without it"
+            todo = "mount it first. If the mirror was added already, remove the mirror and add it again"
             return f"{path} is on the system's disk. If another disk belongs there, {todo}."
     return ""
 

@@ -37,7 +37,7 @@ _ADDED = {
 }  # fmt: skip
 """The fields that older versions did not write."""
 
-_DAMAGED_HINT = "`dfs mirror restore --at` takes an earlier copy; to go on with the mirror, delete the file"
+_DAMAGED_HINT = "to restore an earlier copy, use `dfs mirror restore --at`. To resume the mirror, delete that file"
 
 
 class StateDamaged(CommandFailed):
@@ -51,7 +51,7 @@ class StateEncrypted(CommandFailed):
     """
 
     def __init__(self, where: str, key_id: str, is_top: bool) -> None:
-        hint = "restore it with `dfs mirror restore --backup-key FILE`; only a mirror with its key can write there"
+        hint = "restore it with `dfs mirror restore --backup-key FILE`. Only a mirror with the same key can write there"
         super().__init__(f"{where} holds an encrypted backup", hint, 7)
         self.key_id = key_id
         self.is_top = is_top
@@ -82,7 +82,7 @@ def plain_folder(where: str) -> OtherKey:
 
 
 def wrong_key(where: str) -> OtherKey:
-    hint = "give the key that you saved for it; a mirror with another key needs a new target"
+    hint = "give the key that you saved for this backup. To back up with another key, choose a new target"
     return OtherKey(f"the backup in {where} is encrypted with another backup key", hint, 7)
 
 

@@ -53,7 +53,7 @@ class TimeTests(DatingCase):
         for result in (self.trial(1), self.restore(1)):
             self.assertLess(result["time_ms"], stored_ms)
             self.assertEqual(list(result["lagging"]), ["b/"])
-        self.assertIn("no single moment", self.said())
+        self.assertIn("may mix older and newer files", self.said())
         self.assertLessEqual({"a/new", "b/small", "b/x"}, set(self.files(self.new)))
 
         self.round()

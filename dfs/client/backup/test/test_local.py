@@ -80,7 +80,7 @@ class DiskTests(UsbCase):
         self.assertRaises(DFSError, self.round)
         self.world.run(2.0)
         self.restore(code=1)
-        self.assertIn("no single moment", self.errors.getvalue())
+        self.assertIn("may mix older and newer files", self.errors.getvalue())
         self.assertEqual(files_in(self.folder)["old"], b"new")
         self.restore(more="--at now --force")
         self.assertEqual(files_in(self.folder)["old"], b"old")

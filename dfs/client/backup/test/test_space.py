@@ -137,7 +137,7 @@ class FullTests(SpaceCase):
         self.assertIn("is full", found.report.problem)
         self.assertEqual(found.held_at, found.round)
         self.mirror("test /mnt/usb/backup", 1)
-        self.assertIn("no single moment", self.errors.getvalue())
+        self.assertIn("may mix older and newer files", self.errors.getvalue())
 
         self.delete("4")  # so the copy has never lacked it
         self.round(1)

@@ -134,7 +134,7 @@ class SmallMachineTests(UnequalCase):
         small = self.small_machine(1)
         health = welcome.for_small_machine(self.health(), small.host.ip)
         self.assertEqual(str(health.room.scheme), "2 copies")
-        self.assertIn("better with `dfs serve --witness`", health.advice[0].reason)
+        self.assertIn("make it a witness with `dfs serve --witness`", health.advice[0].reason)
 
         self.do(self.owner.delete(second, "files/00"))
         self.fill(small, watermarks_of(SMALL).trash - (1 << 20))
