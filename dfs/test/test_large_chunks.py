@@ -20,7 +20,6 @@ from dfs.client.upload.begin import coded_chunk_size
 from dfs.client.upload.sources import from_iterator
 from dfs.codec import erasure
 from dfs.metaserver.tables import schema
-from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import CHUNK_SIZE, PIECE
 from dfs.runtime.budget import Budget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -68,21 +67,18 @@ async def trickle(content, last=None):
 
 class ChoiceTests(Case):
     def test_medium_files(self):
-        """Only a file of a few large chunks gets shorter ones.  Those of a wide stripe are halved once at most."""
-        cases = {  # data shards, the advised size and the file's length: the chunk size, all in MiB
-            (2, 32, 32): 32,
-            (2, 32, 33): 8,
-            (2, 32, 127): 8,
-            (2, 32, 128): 16,
-            (2, 32, 255): 16,
-            (2, 32, 256): 32,
-            (3, 33, 34): 16.5,
-            (4, 32, 33): 16,
-            (8, 32, 33): 16,
-            (2, 0, 64): 0,
+        """Only a file of a few large chunks gets shorter ones, and none gets less than 16 MiB for that."""
+        cases = {  # the advised size and the file's length: the chunk size, all in MiB
+            (32, 32): 32,
+            (32, 33): 16,
+            (32, 255): 16,
+            (32, 256): 32,
+            (33, 34): 16.5,
+            (16, 64): 16,
+            (0, 64): 0,
         }
-        for (data, large, length), expected in cases.items():
-            self.assertEqual(coded_chunk_size(large * MIB, Scheme(data, 2), length * MIB) / MIB, expected)
+        for (large, length), expected in cases.items():
+            self.assertEqual(coded_chunk_size(large * MIB, length * MIB) / MIB, expected)
 
     def test_paths_and_streams(self):
         """A long file gets the advised size, whether or not its length is known, and no upload is left behind."""
