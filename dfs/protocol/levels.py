@@ -70,7 +70,7 @@ REBOOT_LEVEL = LEVEL_9  # a chunk server says that it stops, and repair waits fo
 RESERVED_PARTS_LEVEL = LEVEL_9  # a part of a multipart upload, and a recipe, may have a reserved id
 
 LEVEL_10 = 10
-"""0.8.0, which is not released yet: all that is new since 0.7.0."""
+"""0.8.0: merged appends; partial grants; rules with a star; a Deny for all keys; ended sessions; sealed targets."""
 RUN_LEVEL = LEVEL_10  # small copies and shards are healed in runs
 
 LEVEL = LEVEL_10
