@@ -53,8 +53,8 @@ class Disk:
     :ivar size: of its file system, with what other programs store there; 0 if it is not known.
     :ivar machine: the name that its `dfs serve` has reported for its machine, or "".
     :ivar version: of its server, or "" if it is not known.
-    :ivar stats: its errors, its damaged copies and its last scrub.  None if its server is older than 0.7.0, or has been
-        away since the metadata server started.
+    :ivar stats: its errors, its damaged copies and its last scrub.  None if its server has not reported since the
+        metadata server started.
     :ivar sync_time: the seconds that it takes to sync a write, or None if that is not known.
     :ivar is_slow: that is far longer than on the other disks, so uploads and reads avoid it.
     :ivar repair_in: the seconds for which repair still waits, because its whole machine is away.  Otherwise None.
