@@ -1,5 +1,5 @@
 # `dfs serve` in a container, with S3 and the web console on port 9000. See doc/containers.md.
-ARG BASE=python:3.11-slim-bookworm
+ARG BASE=python:3.15-slim-bookworm
 
 FROM $BASE AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libdb5.3-dev

@@ -1,10 +1,7 @@
 # Two commands matter: `make demo` shows the system at work, `make test` proves it.
-# Everything runs in .venv, which `make setup` makes; nothing else on the machine is needed but Python 3.11 with venv.
+# Everything runs in .venv, which `make setup` makes; nothing else on the machine is needed but Python 3.15 with venv.
 
-# The system's Python first: distributions optimise theirs, and it runs the tests quicker than one that pyenv built.
-# Debian's has ensurepip, which venv needs, only with the package python3-venv.
-PYTHON ?= $(shell for python in /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11; do \
-	$$python -c 'import sys; from ensurepip import bootstrap; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$python && break; done)
+PYTHON ?= $(if $(shell command -v python3.15),python3.15,python3)
 RUN := .venv/bin/python
 # Setup leaves byte code to the first import.
 unexport PYTHONDONTWRITEBYTECODE
@@ -45,7 +42,8 @@ help:
 	@echo 'make clean            remove what was made, but not .venv'
 
 setup:
-	@test -n "$(PYTHON)" || { echo 'setup: Python 3.11 or newer with venv is needed (Debian, Ubuntu: apt install python3-venv)'; exit 1; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' \
+		|| { echo 'setup: dfs needs Python 3.15 or newer. Install it, or name it: make PYTHON=/path/to/python3.15'; exit 1; }
 	@$(PYTHON) tools/bootstrap.py
 
 setup-extras: setup

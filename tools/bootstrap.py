@@ -1,4 +1,4 @@
-"""Set up .venv for this clone: `make setup`.  It needs Python 3.11 or newer with venv, and asks nothing.
+"""Set up .venv for this clone: `make setup`.  It needs Python 3.15 or newer with venv, and asks nothing.
 
 Berkeley DB is optional: its headers are installed where that works without a question, otherwise semidbm serves.
 DFS_SETUP_APT=no leaves the system's packages alone.
@@ -12,12 +12,10 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tomllib
 from pathlib import Path
 
 import pipconf
-
-if sys.version_info < (3, 11):  # noqa: UP036 - an older one may well be what runs this
-    raise SystemExit("setup: Python 3.11 or newer is needed; name it with: make PYTHON=python3.11 setup")
 
 ROOT = Path(__file__).resolve().parent.parent
 VENV = ROOT / ".venv"
@@ -71,14 +69,16 @@ def fingerprint() -> str:
 
 
 def make_environment() -> None:
-    if run([str(PYTHON), "-c", f"import pip, sys; sys.exit(sys.prefix != {str(VENV)!r})"], 60):
+    check = f"import pip, sys; sys.exit(sys.prefix != {str(VENV)!r} or sys.version_info < {sys.version_info[:2]})"
+    if run([str(PYTHON), "-c", check], 60):
         return
     if VENV.exists():
         say("the old .venv does not run here and is replaced")
         shutil.rmtree(VENV)
     say(f"making .venv with Python {sys.version.split()[0]}")
-    if not run([sys.executable, "-m", "venv", str(VENV)], 120):
-        raise give_up("the environment cannot be made. On Debian and Ubuntu, install the package python3-venv.")
+    python = os.path.realpath(sys.executable)  # tests run it as other users, who may not reach a link in our home
+    if not run([python, "-m", "venv", str(VENV)], 120):
+        raise give_up("the environment cannot be made. On Debian and Ubuntu, install the package python3.15-venv.")
 
 
 def pip_install(*targets: str, python: Path = PYTHON) -> bool:
@@ -135,8 +135,6 @@ def make_berkeleydb() -> None:
         if not apt_install("libdb5.3-dev", *tools) and not apt_install("libdb-dev", *tools):
             say("Berkeley DB's headers cannot be installed without asking; semidbm serves as the store")
             return
-    import tomllib  # not before the version of Python is checked
-
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     if install(*project["optional-dependencies"]["berkeleydb"]):
         say("Berkeley DB is there")

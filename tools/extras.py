@@ -238,7 +238,7 @@ def main() -> None:
         install_lowest_versions()
         install_newest_versions()
         install_by_npm("axe-core", 4, AXE)
-        install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js
+        install_by_npm("oidc-provider", 9, OIDC)
         if not shutil.which("minio"):
             install_by_micromamba("MinIO", MINIO / "bin" / "minio", "minio-server")
         install_by_micromamba("Traefik", TRAEFIK / "bin" / "traefik", "traefik")

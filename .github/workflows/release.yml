@@ -20,6 +20,9 @@ jobs:
         with:
           fetch-depth: 0 # some tests run earlier releases
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: docker/setup-qemu-action@v4
         with:
           platforms: arm64

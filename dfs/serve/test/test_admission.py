@@ -125,4 +125,4 @@ class MinioTests(SynchronousTestCase):
             self.assertIn(f"{drive}/.dfs", read_folder(RealSystem(), str(drive / name), None).problem)
         self.assertTrue(read_folder(RealSystem(), f"{drive}/.dfs", None).is_empty)
         (drive / ".minio.sys").rename(drive / ".dfs")
-        self.assertIn(f"name {drive}/.dfs", read_folder(RealSystem(), str(drive), None).problem)
+        self.assertIn(f"use {drive}/.dfs", read_folder(RealSystem(), str(drive), None).problem)
