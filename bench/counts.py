@@ -29,7 +29,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequen
 from contextlib import contextmanager
 from functools import partial
 from types import CodeType, FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults
@@ -73,7 +73,6 @@ GROWTH_OF_CALLS = 1.05
 RARE = 0.2
 """A count below this, for each operation, depends on chance and is not checked."""
 
-T = TypeVar("T")
 Counts = dict[str, dict[str, float]]
 
 WATCHED: dict[str, tuple[type, tuple[str, ...]]] = {
@@ -188,7 +187,7 @@ async def small_down(client: ClusterClient, number: int) -> None:
     await client.download(f"small/{number}")
 
 
-async def each_of(items: Sequence[T]) -> AsyncIterator[T]:
+async def each_of[T](items: Sequence[T]) -> AsyncIterator[T]:
     for item in items:
         yield item
 

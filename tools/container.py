@@ -284,7 +284,7 @@ def has_disk_key(argv: list[str]) -> bool:
 
     try:
         return bool(settings_of(parse(argv))[DISK_KEY_FILE])
-    except (CommandFailed, SettingError):  # the real command prints it
+    except CommandFailed, SettingError:  # the real command prints it
         return False
 
 

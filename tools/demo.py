@@ -20,11 +20,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from dfs.runtime.disk_names import disk_of
-
-T = TypeVar("T")
 
 DFS = (sys.executable, "-m", "dfs.cli.entry")
 DISKS = ("disk1", "disk2", "disk3", "disk4")
@@ -171,7 +169,7 @@ class Demo:
 
         self._until(look, "`dfs status` did not change as expected")
 
-    def _until(self, condition: Callable[[], T], failure: str) -> T:
+    def _until[T](self, condition: Callable[[], T], failure: str) -> T:
         """Poll ``condition``, and return its first true result.  Raises DemoFailed after a timeout, or if `dfs serve`
         ends.
         """

@@ -154,7 +154,7 @@ class SpinningDisk(LoopDisk):
             # Only with direct I/O does a loop device pass on a request before the last one is answered.
             direct = "on" if self._sorts else "off"
             self.device = run("losetup", "--find", "--show", f"--direct-io={direct}", self._drive)
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             self._stop_drive()
             raise
 

@@ -77,7 +77,7 @@ def rate(side: Side, method: str, objects: Mapping[str, memoryview], at_once: in
     if is_signed:
         requests = [Request(f"/{name}", body, side.signed_fields(method, name, body)) for name, body in objects.items()]
     else:
-        requests = list(map(Request, side.links(method, list(objects)), objects.values()))
+        requests = list(map(Request, side.links(method, list(objects)), objects.values(), strict=True))
     if method == "PUT":
         warm(3 * sum(map(len, objects.values())))
     with ExitStack() as stack, ThreadPoolExecutor(at_once) as pool:

@@ -222,7 +222,7 @@ class Side:
             try:
                 connection.request(method, self.links(method, [name])[0], b"x" if "/" in name else b"")
                 return connection.getresponse().status == 200
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 return False
             finally:
                 connection.close()

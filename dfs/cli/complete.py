@@ -107,7 +107,7 @@ def remote_names(before: Sequence[str], typed: str) -> list[str]:
             settings = settings_of(options)
             async with open_client(meta_addresses(options, settings, META), settings, real_runtime(reactor)) as client:
                 await collect(client, typed, found)
-        except (CommandFailed, DFSError, SettingError):
+        except CommandFailed, DFSError, SettingError:
             return 1
         return 0
 

@@ -101,7 +101,7 @@ def columns(stream: TextIO) -> int:
     """Return the width of the stream's terminal, or 80.  A longer progress line could not be drawn over."""
     try:
         return os.get_terminal_size(stream.fileno()).columns or 80
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 80
 
 

@@ -25,7 +25,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from functools import partial, update_wrapper
 from operator import attrgetter
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
+from typing import Any, Concatenate, cast, overload
 
 from twisted.internet.defer import Deferred
 
@@ -36,9 +36,6 @@ from dfs.client.threaded.reactor_thread import Finder, ThreadClient, ThreadFile,
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.values import When
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 ITEMS_PER_BATCH = 1000  # items of a list that come over from the other thread at once
 CALLBACKS = ("progress", "found", "told", "watch", "missed", "gap", "ready", "on_tested")
@@ -109,7 +106,7 @@ class AsyncioFile:
         self.close()
 
 
-def _call(
+def _call[**P, T](
     method: Callable[Concatenate[api.Client, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[AsyncioClient, P], Coroutine[Any, Any, T]]:
     """Wrap a method of :class:`dfs.client.api.Client` for asyncio, keeping its signature and docstring."""
@@ -120,7 +117,7 @@ def _call(
     return update_wrapper(call, method)
 
 
-def _listing(
+def _listing[**P, T](
     method: Callable[Concatenate[api.Client, P], AsyncIterator[T]], together: int | None = None
 ) -> Callable[Concatenate[AsyncioClient, P], AsyncIterator[T]]:
     """Wrap a client method that returns an async iterator, for use under asyncio."""
@@ -151,7 +148,7 @@ class AsyncioClient:
     def __init__(self, client: ThreadClient) -> None:
         self._client = client
 
-    def _run(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> asyncio.Future[T]:
+    def _run[T](self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> asyncio.Future[T]:
         return asyncio.wrap_future(self._client.begin(work))
 
     def _invoke(self, find: Finder, /, *arguments: Any, **options: Any) -> asyncio.Future[Any]:
@@ -244,12 +241,12 @@ class AsyncioClient:
     membership = part(api.Client.membership)
 
 
-def _on_loop(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> Deferred[T]:
+def _on_loop[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> Deferred[T]:
     """Run a coroutine on the program's event loop, and return a Deferred that the reactor's thread can await."""
     return reactor_thread().deferred(asyncio.run_coroutine_threadsafe(work, loop))
 
 
-async def _pieces(loop: asyncio.AbstractEventLoop, source: AsyncIterator[T]) -> AsyncIterator[T]:
+async def _pieces[T](loop: asyncio.AbstractEventLoop, source: AsyncIterator[T]) -> AsyncIterator[T]:
     async def following() -> T | None:
         return await anext(source, None)
 

@@ -21,7 +21,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterat
 from functools import update_wrapper, wraps
 from operator import attrgetter
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
+from typing import Any, Concatenate, cast, overload
 
 from twisted.internet.defer import Deferred
 
@@ -35,10 +35,6 @@ from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.values import PIECE, When
 from dfs.runtime.concurrency import gather
-
-P = ParamSpec("P")
-T = TypeVar("T")
-Item = TypeVar("Item")
 
 
 class _Raw(io.RawIOBase):
@@ -146,7 +142,7 @@ def _at(file: ThreadFile, position: int) -> BlockingFile:
     return found
 
 
-def _call(
+def _call[**P, T](
     method: Callable[Concatenate[api.Client, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[BlockingClient, P], T]:
     """Wrap a method of :class:`dfs.client.api.Client` so that it blocks, keeping its signature and docstring."""
@@ -157,7 +153,7 @@ def _call(
     return update_wrapper(call, method)
 
 
-def _listing(
+def _listing[**P, T](
     method: Callable[Concatenate[api.Client, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[BlockingClient, P], list[T]]:
     """Wrap a client method that returns an async iterator, so that it blocks and returns a list."""
@@ -170,7 +166,7 @@ class BlockingClient:
     def __init__(self, client: ThreadClient) -> None:
         self._client = client
 
-    def _run(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> T:
+    def _run[T](self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> T:
         return wait(self._client.begin(work))
 
     def _invoke(self, find: Finder, /, *arguments: Any, **options: Any) -> Any:
@@ -212,7 +208,7 @@ class BlockingClient:
         check_name(name)
         return OutputFile(self._client, name, options)
 
-    def each(
+    def each[Item, T](
         self,
         work: Callable[[api.Client, Item], Coroutine[Deferred[Any], Any, T]],
         items: Iterable[Item],

@@ -141,7 +141,7 @@ def read(path: str) -> Login | None:
     try:
         with open(path, "rb") as file:
             return Login.parse(text_of(file.read(MAX_LENGTH), has_notes=True))
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return None
     except OSError as error:
         raise SettingError(f"cannot read {path}: {error.strerror}") from error

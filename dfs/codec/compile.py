@@ -31,7 +31,7 @@ import enum
 import struct
 from collections.abc import Callable, Iterator
 from functools import cache, cached_property
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from dfs.codec.fields import (
     Absent,
@@ -51,8 +51,6 @@ from dfs.codec.fields import (
 )
 from dfs.codec.record import record
 
-T = TypeVar("T")
-
 
 class Malformed(ValueError):
     """The bytes, or the value, do not fit the declaration of the class.  The message says why."""
@@ -64,7 +62,7 @@ class UnknownVersion(Malformed):
     """
 
 
-class Codec(Generic[T]):
+class Codec[T]:
     """Encodes and decodes one class.
 
     :param version: of what is stored: a byte before the fields.  Messages have none.

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from functools import cache
 from io import BytesIO
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from construct import (
     Construct,
@@ -46,8 +46,6 @@ from dfs.codec.fields import (
     layout_of,
 )
 
-T = TypeVar("T")
-
 _NUMBERS = {"B": Int8ub, "H": Int16ub, "I": Int32ub, "Q": Int64ub}
 
 
@@ -62,7 +60,7 @@ def declared_first(cls: type[Any]) -> Construct:
     return _First(layout_of(cls))
 
 
-def parse_first(cls: type[T], data: bytes) -> tuple[T, int]:
+def parse_first[T](cls: type[T], data: bytes) -> tuple[T, int]:
     """Parse the value that ``data`` begins with.  Returns it, and the offset at which it ends.  Raises Malformed."""
     stream = BytesIO(data)
     layout = declared_first(cast("type", cls))  # mypy does not know that a class is hashable

@@ -128,7 +128,7 @@ def fastest() -> Multiply:
         multiply = _isal(ctypes.CDLL(str(path.locate())))
         is_right = all(_product(multiply, matrix, each) == _product(portable, matrix, each) for each in samples)
         return multiply if is_right else portable
-    except (PackageNotFoundError, ValueError, OSError, AttributeError):
+    except PackageNotFoundError, ValueError, OSError, AttributeError:
         return portable
 
 

@@ -150,7 +150,7 @@ def _check_dates(path: str, pem: bytes) -> None:
     """Raise SettingError if the first certificate has expired, or is not valid yet."""
     try:
         certificate = x509.load_pem_x509_certificate(pem)
-    except (ValueError, x509.InvalidVersion):  # OpenSSL reads more forms, and it decides whether this one loads
+    except ValueError, x509.InvalidVersion:  # OpenSSL reads more forms, and it decides whether this one loads
         return
     now = datetime.datetime.now(datetime.UTC)
     if now > certificate.not_valid_after_utc:

@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import unquote, unquote_plus
 
 from attrs import Factory, define
@@ -57,7 +57,6 @@ LINGER_TIMEOUT = 10.0  # seconds that a refused client may go on sending: closin
 UNCHECKED = -1
 
 Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
-T = TypeVar("T")
 _log = Logger()
 
 
@@ -166,7 +165,7 @@ def _unacknowledged(socket: Any) -> int:
     tell."""
     try:
         return int.from_bytes(fcntl.ioctl(socket.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 
@@ -407,7 +406,7 @@ class HttpConnection(protocol.Protocol):
             response = await self._server.respond(request)
         except HttpError as error:
             response = _refusal(error.status, error)
-        except (ClientGone, ssl.SSLError):
+        except ClientGone, ssl.SSLError:
             raise
         except Exception:  # noqa: BLE001 - it fails this request and nothing else
             _log.failure("{method} {path} failed", method=request.method, path=request.raw_path)
@@ -451,7 +450,7 @@ class HttpConnection(protocol.Protocol):
 
         return Request(head.method, raw_path, raw_query, path, query, head.headers, origin, body, self.share, exchange)
 
-    async def _parsed(self, step: Callable[[], T | None]) -> T:
+    async def _parsed[T](self, step: Callable[[], T | None]) -> T:
         """Feed received bytes to the parser until this step of it returns a result."""
         end = self._reactor.seconds() + IDLE_TIMEOUT
         while (found := step()) is None:

@@ -129,7 +129,7 @@ class Refusals:
         try:
             users = (await self._client()).users
             await users.report_refusals([evolve(each, count=count) for each, count in found.items()], left_out)
-        except (DFSError, SettingError):
+        except DFSError, SettingError:
             self._left_out = min(self._left_out + left_out + found.total(), 1 << 31)
         self._timer = None
         self._report_later()

@@ -17,7 +17,7 @@ import tempfile
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 from attrs import define
 from crc32c import crc32c
@@ -41,8 +41,6 @@ DISK_TIMEOUT = 60.0  # seconds that one call may take, with its wait for the fol
 KEY_LENGTH = 16
 AES_BLOCK = 16
 _log = Logger()
-
-T = TypeVar("T")
 
 
 @define
@@ -127,7 +125,7 @@ class Spool:
         self._open_files.add(1)
         return SpoolFile(self, folder, file, self._runtime.entropy(KEY_LENGTH))
 
-    async def run(self, folder: _Folder, function: Callable[..., T], *arguments: object) -> T:
+    async def run[T](self, folder: _Folder, function: Callable[..., T], *arguments: object) -> T:
         """Call the function on the folder's thread.  Raises OSError, also if the disk hangs."""
         assert folder.executor is not None
         try:

@@ -106,7 +106,7 @@ class Options(DaemonOptions):
 
         try:
             self.ledger = Ledger.parse(self["ledger"]) if self["ledger"] else Ledger()
-        except (ValueError, OSError):
+        except ValueError, OSError:
             raise SettingError("--ledger is for `dfs serve` only; leave it out") from None
         self.certificate = None
         if self.ledger.row:  # the first gateway has the ports and the certificate

@@ -219,7 +219,7 @@ class BerkeleyStore:
         with closing(self._walk_down(start, end) if reverse else self._walk(start, end)) as pairs:
             return list(islice(pairs, max(limit, 0)))
 
-    def _walk(self, start: bytes, end: bytes | None = None) -> Generator[Pair, None, None]:
+    def _walk(self, start: bytes, end: bytes | None = None) -> Generator[Pair]:
         """Yield the pairs from ``start`` to below ``end`` in key order, and verify that order.  After a lost write an
         older page with sound checksums remains, whose links may lead anywhere.
         """
@@ -240,7 +240,7 @@ class BerkeleyStore:
             if last is not None and last[0] > previous and last[0] >= first:
                 raise _broken_links(previous)
 
-    def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair, None, None]:
+    def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair]:
         first = max(start, _FIRST_KEY)
         previous = KEYS_END if end is None else min(max(end, _FIRST_KEY), KEYS_END)
         with self._reading() as cursor:
@@ -407,7 +407,7 @@ class BerkeleyStore:
         """Preallocate one of the engine's files.  Returns the bytes now allocated to it."""
         try:
             file = self._disk.open(f"{self._folder}/{name}", create=length > 0)
-        except (NotFound, DiskFull):
+        except NotFound, DiskFull:
             return 0
         with closing(file):
             return preallocate(self._disk, file, length)

@@ -114,7 +114,7 @@ class MemoryStore:
         self._guard.check()
         return self._slot.open(self._walk, self._values.get, self._guard.check)
 
-    def _walk(self, start: bytes) -> Generator[Pair, None, None]:
+    def _walk(self, start: bytes) -> Generator[Pair]:
         for key in self._keys.irange(start):
             yield key, self._values[key]
 

@@ -176,7 +176,7 @@ class SemidbmStore:
         self._guard.check()
         return self._slot.open(self._walk, self._get, self._guard.check)
 
-    def _walk(self, start: bytes) -> Generator[Pair, None, None]:
+    def _walk(self, start: bytes) -> Generator[Pair]:
         for key in self._keys.irange(start):
             yield key, self._read(key)
 

@@ -40,7 +40,7 @@ Former = tuple[bytes, bytes | None]
 class Walk(Protocol):
     """A function that lazily yields the store's present pairs with key >= start, in ascending order."""
 
-    def __call__(self, start: bytes) -> Generator[Pair, None, None]: ...
+    def __call__(self, start: bytes) -> Generator[Pair]: ...
 
 
 @implementer(IStoreSnapshot)
@@ -111,7 +111,7 @@ class StoreSnapshot:
         self._finish()
         self._walk = _closed_walk
 
-    def _merged(self, position: bytes) -> Generator[Former, None, None]:
+    def _merged(self, position: bytes) -> Generator[Former]:
         """Yield the snapshot's pairs from ``position`` on: the live pairs, overridden by their before-images.  An image
         is dropped only when the pair after it is asked for.
         """
@@ -139,7 +139,7 @@ class StoreSnapshot:
         self._images = BeforeImages()
 
 
-def _closed_walk(start: bytes) -> Generator[Pair, None, None]:
+def _closed_walk(start: bytes) -> Generator[Pair]:
     yield from ()
 
 

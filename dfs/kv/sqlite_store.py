@@ -150,7 +150,7 @@ class SqliteStore:
         self._guard.check()
         return list(islice(self._walk_down(start, end) if reverse else self._walk(start, end), max(limit, 0)))
 
-    def _walk(self, start: bytes, end: bytes | None = None) -> Generator[Pair, None, None]:
+    def _walk(self, start: bytes, end: bytes | None = None) -> Generator[Pair]:
         position: bytes | None = max(start, _FIRST_KEY)
         with self._failing():
             while position is not None and (end is None or position < end):
@@ -159,7 +159,7 @@ class SqliteStore:
                     yield block.keys[at], block.values[at]
                 position = block.high
 
-    def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair, None, None]:
+    def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair]:
         first = max(start, _FIRST_KEY)
         with self._failing():
             while end is None or first < end:

@@ -96,7 +96,7 @@ def write_file(disk: IDisk, folder: str, lineage: Lineage) -> None:
         try:
             with closing(MirroredRecord.open(disk, path, KIND)) as record:
                 record.write(payload)
-        except (NotFound, StorageCorrupt):
+        except NotFound, StorageCorrupt:
             MirroredRecord.create(disk, path, KIND, payload).close()
             disk.sync_folder(folder)
     except DiskError as error:
@@ -141,7 +141,7 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
             return MemberLineage(committed, logged, end, is_removed=knows_its_removal(log))
     except StorageCorrupt:
         return MemberLineage(lineage, lineage, is_damaged=True) if lineage else None
-    except (RaftError, DiskError, NotUnderstood):
+    except RaftError, DiskError, NotUnderstood:
         return None
 
 

@@ -133,7 +133,7 @@ def check_folder(config: MetaConfig, disk: IDisk) -> None:
                     convert_at_start(config, machine)
         finally:
             lock.release()
-    except (DiskError, RaftError, StoreError):
+    except DiskError, RaftError, StoreError:
         raise SettingError(fatal_message(config.node, config.folder, Failure(), "cannot start")) from None
 
 

@@ -148,7 +148,7 @@ class Channel:
         buffer = self._buffer = self._buffer or memoryview(bytearray(MAX_WRITE + BLOCK))
         try:
             length = os.readv(self._descriptor, [buffer])
-        except (BlockingIOError, FileNotFoundError):  # the request was taken back
+        except BlockingIOError, FileNotFoundError:  # the request was taken back
             return None
         operation, number, inode, uid, gid, thread = REQUEST.unpack_from(buffer)
         body = buffer[REQUEST.size : length]

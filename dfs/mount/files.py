@@ -331,7 +331,7 @@ class Files:
         # The cluster shares only what it finds by name.
         try:
             info = await self._client.stat(origin.name)
-        except (FileNotFound, Forbidden):
+        except FileNotFound, Forbidden:
             raise refusal(errno.EOPNOTSUPP) from None
         if info.file_id != origin.version or origin.is_dirty or offset + length > info.size:
             raise refusal(errno.EOPNOTSUPP)

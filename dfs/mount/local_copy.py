@@ -16,7 +16,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from zope.interface import implementer
 
@@ -27,8 +27,6 @@ from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.flow_switch import FlowSwitch
 from dfs.runtime.interfaces import IThreads
-
-T = TypeVar("T")
 
 TAIL_BYTES = 256 << 10
 """Bytes at the end of a copy that its upload leaves for later, because programs often go back a little."""
@@ -52,14 +50,14 @@ class CopyFolder:
         self.path = path
         self._is_quick = True
 
-    async def run(self, size: int, job: Callable[[], T]) -> T:
+    async def run[T](self, size: int, job: Callable[[], T]) -> T:
         return (
             self._timed(job)
             if self._is_quick and size <= MAX_INLINE_BYTES
             else await self.threads.run(self._timed, job)
         )
 
-    def _timed(self, job: Callable[[], T]) -> T:
+    def _timed[T](self, job: Callable[[], T]) -> T:
         began = time.monotonic()
         try:
             return job()

@@ -41,7 +41,7 @@ def attributes_of(properties: Properties) -> dict[bytes, bytes]:
             packed = packed[HEADER.size + name_length + value_length :]
             if name.startswith(NAMESPACE) and b"\0" not in name:
                 found[name] = value
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return {}
     return found
 

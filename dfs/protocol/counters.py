@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable
-from typing import TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.components import proxyForInterface
@@ -18,8 +17,6 @@ from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IO
 from dfs.protocol.messages.metrics import BOUNDS, MAX_CODES, MAX_OPERATIONS, ErrorCount, Histogram, Metrics
 from dfs.protocol.messages.table import TABLE, code_within
 from dfs.protocol.messages.users import AsUser
-
-T = TypeVar("T")
 
 OTHER = "Other"
 """The name under which operations and errors are counted once their table is full."""
@@ -86,12 +83,12 @@ class RequestCounters:
         else:
             self.count(operation, seconds, "InternalError", is_fault=True)
 
-    def watch(self, operation: str, answer: Deferred[T]) -> Deferred[T]:
+    def watch[T](self, operation: str, answer: Deferred[T]) -> Deferred[T]:
         """Count a request that begins now and ends with ``answer``."""
         self._in_flight += 1
         return answer.addBoth(self._ended, operation, self._seconds())
 
-    def _ended(self, result: T, operation: str, began: float) -> T:
+    def _ended[T](self, result: T, operation: str, began: float) -> T:
         self._in_flight -= 1
         if isinstance(result, Failure):
             self.failed(operation, result.value, self._seconds() - began)
@@ -136,7 +133,7 @@ class CountedService(proxyForInterface(IService)):  # type: ignore[misc]
         name = type(request).__name__
         return self._counters.watch(name, self._begin(name, self.original.get_opened, connection, request, stream))
 
-    def _begin(self, operation: str, begin: Callable[..., T], *arguments: object) -> T:
+    def _begin[T](self, operation: str, begin: Callable[..., T], *arguments: object) -> T:
         try:
             return begin(*arguments)
         except Exception as error:

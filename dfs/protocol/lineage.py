@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import enum
 from bisect import bisect_left
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from attrs import evolve
 
@@ -33,10 +33,8 @@ EVIDENCE_RUNS = 64
 POSITION_RUNS = 8
 """How many runs a position keeps."""
 
-T = TypeVar("T")
 
-
-def newest(per_run: tuple[T, ...]) -> tuple[T, ...]:
+def newest[T](per_run: tuple[T, ...]) -> tuple[T, ...]:
     """Cut a list that grows with each run to what the tables keep of it."""
     return per_run[-MAX_RUNS:]
 

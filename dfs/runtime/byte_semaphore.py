@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredList
 
 from dfs.runtime.concurrency import after, cancellable
-
-T = TypeVar("T")
 
 
 class ByteSemaphore:
@@ -42,7 +40,7 @@ class ByteSemaphore:
         self._free += min(count, self.size)
         self._give()
 
-    async def holding(self, count: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
+    async def holding[T](self, count: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
         """Run ``work`` while holding ``count`` bytes of the semaphore."""
         await self.acquire(count)
         try:
@@ -68,7 +66,7 @@ class ByteSemaphore:
         self._is_giving = False
 
 
-async def holding_any(
+async def holding_any[T](
     semaphores: Sequence[ByteSemaphore], count: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]
 ) -> T:
     """Run ``work`` while holding ``count`` bytes of the semaphore that gives them first."""

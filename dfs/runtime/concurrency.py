@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredList, gatherResults
 from twisted.python.failure import Failure
@@ -11,10 +11,8 @@ from twisted.python.failure import Failure
 from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.locks import Lock, locked
 
-T = TypeVar("T")
 
-
-async def gather(reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], Any, T]]) -> list[T]:
+async def gather[T](reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], Any, T]]) -> list[T]:
     """Run coroutines concurrently, and return their results in order.
 
     At the first failure, or when this is cancelled, the others are cancelled and waited for, so that nothing goes on
@@ -32,7 +30,9 @@ async def gather(reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], Any
         raise
 
 
-async def for_each(reactor: Any, items: AsyncIterator[T], work: Callable[[T], Awaitable[None]], at_once: int) -> None:
+async def for_each[T](
+    reactor: Any, items: AsyncIterator[T], work: Callable[[T], Awaitable[None]], at_once: int
+) -> None:
     """Run ``work`` on the items, ``at_once`` at a time.  No item may be None.  It fails as :func:`gather` does."""
     feeding = Lock()
 
@@ -46,7 +46,7 @@ async def for_each(reactor: Any, items: AsyncIterator[T], work: Callable[[T], Aw
     await gather(reactor, (worker() for _ in range(at_once)))
 
 
-async def batches(items: AsyncIterator[T], size: int) -> AsyncIterator[list[T]]:
+async def batches[T](items: AsyncIterator[T], size: int) -> AsyncIterator[list[T]]:
     """Yield the items in lists of ``size``.  The last list is shorter, and may be empty."""
     batch = []
     async for item in items:
@@ -78,7 +78,7 @@ def cancel_each(works: Iterable[Deferred[Any]]) -> None:
         each.cancel()
 
 
-def cancellable(inner: Deferred[T], unwanted: Callable[[T], object] = lambda _: None) -> Deferred[T]:
+def cancellable[T](inner: Deferred[T], unwanted: Callable[[T], object] = lambda _: None) -> Deferred[T]:
     """Wrap ``inner`` so that cancelling the wrapper raises CancelledError at once, whatever ``inner`` makes of it.
 
     So our own giving up is never mistaken for a Cancelled that a peer told, which may be tried again.  A result
@@ -114,7 +114,7 @@ def after(work: Deferred[Any]) -> Deferred[None]:
     """
     ended: Deferred[None] = Deferred()
 
-    def end(result: T) -> T:
+    def end[T](result: T) -> T:
         if not ended.called:
             ended.callback(None)
         return result

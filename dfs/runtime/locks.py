@@ -8,11 +8,9 @@ in a callback, and the rest wait for ever.  Here a release that happens inside a
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredLock, DeferredSemaphore, succeed  # noqa: TID251
-
-T = TypeVar("T")
 
 
 class _Releases:
@@ -47,7 +45,7 @@ class Semaphore(_Releases, DeferredSemaphore):
         self._in_turn(super().release)
 
 
-async def locked(lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
+async def locked[T](lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
     """Run ``work`` while holding the lock.  A coroutine that is dropped, because its process died, does not release
     it."""
     await lock.acquire()

@@ -127,7 +127,7 @@ class Loop:
                 else:
                     timer.called = 1
                     timer.func(*timer.args, **timer.kw)
-        except (Exception, SystemExit):  # noqa: BLE001 - as Twisted's own loop does; what is left runs in the next turn
+        except Exception, SystemExit:  # noqa: BLE001 - as Twisted's own loop does; what is left runs in the next turn
             _log.failure("unexpected error in the reactor")
 
         if self._cancelled > FEW_CANCELLED + len(timers) // 2:

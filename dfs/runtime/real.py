@@ -77,6 +77,6 @@ def allow_descriptors() -> int:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    except (OSError, ValueError):  # some kernels name a hard limit that they do not grant
+    except OSError, ValueError:  # some kernels name a hard limit that they do not grant
         hard = soft
     return UNBOUNDED if hard == resource.RLIM_INFINITY else hard

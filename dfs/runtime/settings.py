@@ -9,20 +9,18 @@ the flags, the environment and the file's text, and remembers where each value c
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from attrs import field, fields, frozen
 
 from dfs.codec.text import UNREADABLE
 from dfs.runtime.errors import SettingError
 
-T = TypeVar("T")
-
 PREFIX = "DFS_"
 
 
 @frozen
-class Setting(Generic[T]):
+class Setting[T]:
     """
     The definition of a setting.
 
@@ -65,11 +63,11 @@ class Settings:
         self._values = dict(values)
         self._origins = dict(origins)
 
-    def __getitem__(self, setting: Setting[T]) -> T:
+    def __getitem__[T](self, setting: Setting[T]) -> T:
         value: T = self._values[setting.name]
         return value
 
-    def chosen(self, setting: Setting[T]) -> T | None:
+    def chosen[T](self, setting: Setting[T]) -> T | None:
         """The value if somebody has set it, and None if it is only the default."""
         return None if self.origin(setting).is_default else self[setting]
 

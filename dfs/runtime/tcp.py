@@ -40,5 +40,5 @@ def read_tcp_info(transport: Any) -> TcpInfo | None:
         return None
     try:
         return TcpInfo(*LAYOUT.unpack(handle.getsockopt(socket.IPPROTO_TCP, TCP_INFO, LAYOUT.size)))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None

@@ -13,7 +13,7 @@ To let late work go on, pass ``after(work)`` (dfs.runtime.concurrency) instead o
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -23,10 +23,8 @@ from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.concurrency import after
 from dfs.runtime.errors import DeadlineExceeded
 
-T = TypeVar("T")
 
-
-def deadline(deferred: Deferred[T], seconds: float, clock: IReactorTime, what: str = "the call") -> Deferred[T]:
+def deadline[T](deferred: Deferred[T], seconds: float, clock: IReactorTime, what: str = "the call") -> Deferred[T]:
     """Fail ``deferred`` with DeadlineExceeded unless it fires within ``seconds``; return it.
 
     At the deadline it is cancelled, so that whatever it stands for can let go of what it holds.  A result
@@ -41,12 +39,12 @@ def deadline(deferred: Deferred[T], seconds: float, clock: IReactorTime, what: s
     return deferred.addTimeout(seconds, clock, timed_out)
 
 
-def result_within(clock: IReactorTime, seconds: float, work: Deferred[T]) -> Deferred[T | None]:
+def result_within[T](clock: IReactorTime, seconds: float, work: Deferred[T]) -> Deferred[T | None]:
     """The result of ``work``, or None if it had to be cancelled after ``seconds``.  Its own errors are passed on."""
     return work.addTimeout(seconds, clock, _none_if_cancelled)
 
 
-def _none_if_cancelled(result: T | Failure, timeout: float) -> T | None:
+def _none_if_cancelled[T](result: T | Failure, timeout: float) -> T | None:
     if isinstance(result, Failure):
         result.trap(CancelledError)
         return None

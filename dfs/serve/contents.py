@@ -9,7 +9,6 @@ import os
 import re
 import shlex
 from collections.abc import Callable, Collection, Sequence
-from typing import TypeVar
 
 from attrs import evolve, field, frozen
 
@@ -36,8 +35,6 @@ from dfs.serve import record as records
 from dfs.serve.mounts import FileSystem, Hardware
 from dfs.serve.record import KEY_FILES, RECORD_FILES, DiskRecord
 from dfs.serve.system import MINIO_FOLDER, Folder, ISystem
-
-T = TypeVar("T")
 
 RECOVER_FILE = "recover.requested"
 DISCARD_FILE = "discard.requested"
@@ -193,7 +190,7 @@ def _is_set_aside(folder: Folder, name: str) -> bool:
         return True
 
 
-def _read_copies(
+def _read_copies[T](
     copies: Sequence[str], names: Collection[str], read: Callable[[str], T]
 ) -> tuple[dict[str, T], list[Exception]]:
     """Read each existing copy of a file.  Returns the sound copies by name, and the errors of the others."""
@@ -244,7 +241,7 @@ def _read_identity(folder: Folder) -> FolderIdentity | None:
     root = f"{folder.root}/{CHUNKS}"
     try:
         return identities.read(folder.files, root) if identities.exists(folder.files, root) else None
-    except (RefusedStart, DiskError):  # its chunk server will say what is wrong
+    except RefusedStart, DiskError:  # its chunk server will say what is wrong
         return None
 
 

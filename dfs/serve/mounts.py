@@ -191,7 +191,7 @@ def remembered(name: str = MOUNTS) -> dict[str, str]:
     try:
         with open(_config_path(name), encoding="ascii") as file:
             return {str(key): str(value) for key, value in json.load(file).items()}
-    except (OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         return {}
 
 

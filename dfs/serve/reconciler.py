@@ -405,7 +405,7 @@ class Reconciler:
         asking = Deferred.fromCoroutine(self._client.monitor.look_at(known.addresses[known.leader]))
         try:
             status = status_of(await deadline(asking, CONFIRM_TIMEOUT, self._runtime.reactor))
-        except (DFSError, DeadlineExceeded):  # the round that follows finds out why
+        except DFSError, DeadlineExceeded:  # the round that follows finds out why
             return None
         return status if status.leader == known.leader else None
 

@@ -164,7 +164,7 @@ def decode(content: bytes) -> DiskRecord:
             fields["recovery"] = Recovery(**recovery)
         disks = {name: KnownDisk(**each) for name, each in config.pop("disks").items()}
         return DiskRecord(config=MachineConfig(disks, **config), **fields)
-    except (json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError):
+    except json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError:
         raise damaged from None
 
 
@@ -211,7 +211,7 @@ def _is_up_to_date(files: IDisk, path: str, content: bytes) -> bool:
         if (found := read_file(files, path)) == content:
             return True
         theirs, ours = (Ring.decode(bytes.fromhex(text.decode())) for text in (found, content))
-    except (DiskError, ValueError, Forbidden):  # it cannot be read, or one of the two is no plain key
+    except DiskError, ValueError, Forbidden:  # it cannot be read, or one of the two is no plain key
         return False
     return theirs.cluster == ours.cluster and theirs.version > ours.version
 

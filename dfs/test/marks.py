@@ -6,17 +6,13 @@ the runner reads that module's text to learn where to look (tools/groups.py).  P
 
 from __future__ import annotations
 
-from typing import TypeVar
 
-Test = TypeVar("Test")
-
-
-def slow(test: Test) -> Test:
+def slow[Test](test: Test) -> Test:
     """Mark a test that takes about half a second of CPU time, or more."""
     test.marked_in = test.__module__  # read by tools/run_trial.py
     return test
 
 
-def as_root(test: Test) -> Test:
+def as_root[Test](test: Test) -> Test:
     """Mark a test that checks more for root.  CI runs `make test` as an ordinary user, and `make test-rest` as root."""
     return slow(test)

@@ -102,7 +102,7 @@ def load(disk: IDisk, layout: Layout, number: int) -> SegmentContent | None:
     try:
         content = file.pread(file.size(), 0)
         segment, length = _segment(disk, layout, number)
-    except (DiskError, NewerRecord):
+    except DiskError, NewerRecord:
         return None  # the segment is scanned instead, which reports the error
     finally:
         file.close()

@@ -115,7 +115,7 @@ class RebuildRequests:
         for held in listed[:MAX_REPLICA_PAGE]:
             try:
                 replicas.append(await self._described(held))
-            except (ReplicaCorrupt, ReplicaNotFound, Unreadable):
+            except ReplicaCorrupt, ReplicaNotFound, Unreadable:
                 continue  # it is set aside, or was removed meanwhile
         unreadable = len(listed) - len(replicas)
         return ReplicaPage(self._node, self._founding.known, upto, tuple(replicas), unreadable)

@@ -38,7 +38,7 @@ def examined(disk: IDisk, layout: Layout, ref: ChunkRef, where: Where) -> Copy:
     DiskError."""
     try:
         return verified(disk, layout, ref, where)
-    except (ReplicaCorrupt, Unreadable, NotFound):
+    except ReplicaCorrupt, Unreadable, NotFound:
         return Copy(ref, place_of(layout, ref, where), None)
 
 

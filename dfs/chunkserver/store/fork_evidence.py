@@ -73,7 +73,7 @@ def read_positions(disk: IDisk, layout: Layout) -> Positions:
         if body[0] == _BRANCHES_VERSION:
             return _BRANCHES_CODEC.decode(body).positions
         return (LINEAGE_CODEC.decode(body),)
-    except (DiskError, Malformed):
+    except DiskError, Malformed:
         return ()
 
 

@@ -60,7 +60,7 @@ async def salvage(store: ChunkStore, ref: ChunkRef, sha256: bytes) -> int | None
     for source in _other_generations(store, ref):
         try:
             held = await copy_within_disk(store, source, ref, sha256)
-        except (ReplicaCorrupt, ReplicaNotFound, Unreadable):
+        except ReplicaCorrupt, ReplicaNotFound, Unreadable:
             continue  # another one may be sound
         await store.read_back(ref)
         return held.number

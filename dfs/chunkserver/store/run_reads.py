@@ -119,7 +119,7 @@ def _read_file(disk: IDisk, layout: Layout, ref: ChunkRef) -> list[SmallPut]:
         with closing(ChunkReader(disk, layout, ref, from_disk=True)) as reader:
             blocks = reader.read(0, MAX_SMALL)
             return [_verified(reader.footer, b"".join(piece for block in blocks for piece in block.pieces))]
-    except (DiskError, DFSError):
+    except DiskError, DFSError:
         return []
 
 

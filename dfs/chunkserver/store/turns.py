@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -34,8 +34,6 @@ ROUND_SECONDS = 2.0
 MAX_PAUSE = 0.01
 """Seconds for which the disk waits for the next call of a turn.  A seek would cost as much."""
 
-T = TypeVar("T")
-
 
 class Turn:
     """One job's place in the turns of a disk.  Make one call at a time, and end with :meth:`leave`.
@@ -46,7 +44,7 @@ class Turn:
     def __init__(self, turns: Turns | None) -> None:
         self._turns = turns
 
-    async def run(self, call: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+    async def run[T](self, call: Callable[..., Awaitable[T]], *arguments: Any) -> T:
         """Make a call in this job's turn, and return its result."""
         if self._turns is None:
             return await call(*arguments)

@@ -24,7 +24,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from enum import Enum, auto
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import field, frozen
 from twisted.internet.defer import Deferred, succeed
@@ -58,8 +58,6 @@ OVERLAP_WINDOW_SECONDS = 6.0  # after the last overlap, replicas of that kind wa
 HOLD_OFF_SECONDS = 60.0
 """Seconds for which no upload waits for further chunks, after one has waited in vain.  Its successors went to other
 disks, or its writer could send no more.  The next chunks would fare the same."""
-
-T = TypeVar("T")
 
 
 class Wait(Enum):
@@ -144,7 +142,9 @@ class WriteQueue:
         finally:
             self._finishing[wait] -= 1
 
-    def join_group(self, store: Callable[[], Coroutine[Deferred[Any], Any, T]], length: int, wait: Wait) -> Deferred[T]:
+    def join_group[T](
+        self, store: Callable[[], Coroutine[Deferred[Any], Any, T]], length: int, wait: Wait
+    ) -> Deferred[T]:
         """Add a whole replica of ``length`` bytes to the next group, and call ``store`` when the group's turn has come.
 
         ``store`` takes its lock and its change number only then, and calls :meth:`publish` or appends to a segment.

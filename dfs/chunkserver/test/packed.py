@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -24,8 +24,6 @@ from dfs.simulation.world.disk import SimulatedDisk
 
 ROOT = "/srv/data"
 PACK = WriteRules(watermarks=keeping(0), segments=True)
-
-_Result = TypeVar("_Result")
 
 
 def ref(file_id: int) -> ChunkRef:
@@ -79,7 +77,7 @@ class PackedCase(SynchronousTestCase):
         self.store = self.start()
         return self.store
 
-    def run_now(self, work: Coroutine[Any, Any, _Result]) -> _Result:
+    def run_now[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         return self.successResultOf(Deferred.fromCoroutine(work))
 
     def begin_put(self, puts: list[SmallPut]) -> Deferred[list[HeldReplica | DFSError]]:

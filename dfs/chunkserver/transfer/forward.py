@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer, IReactorTime
@@ -14,8 +14,6 @@ from dfs.protocol.errors import Cancelled, DeadlinePassed, DFSError, Disconnecte
 from dfs.protocol.interfaces import Block, IConnection, IPut
 from dfs.protocol.messages import PutChunk, PutChunks
 from dfs.protocol.values import Target
-
-Answer = TypeVar("Answer")
 
 MAX_PENDING_BYTES = 1 << 20
 """Bytes kept for a child whose connection is not open yet; above it the child counts as paused."""
@@ -71,7 +69,7 @@ class Forwarder:
         self._given_up: DFSError | None = None
         self._cut = False  # the connection is of no use any more
 
-    async def run(self, check: Callable[[object], Answer]) -> Answer:
+    async def run[Answer](self, check: Callable[[object], Answer]) -> Answer:
         """Connect to the child, forward the stream, and return its checked answer.  Raises DFSError; the connection is
         given back either way.
 
@@ -174,14 +172,14 @@ class Forwarder:
         self.give_up(Cancelled("the connection is gone"))
 
 
-async def connected(pool: Pool, target: Target, work: Callable[[IConnection], Awaitable[Answer]]) -> Answer:
+async def connected[Answer](pool: Pool, target: Target, work: Callable[[IConnection], Awaitable[Answer]]) -> Answer:
     """Call ``work`` with a pooled connection to another chunk server.  The connection is used again, unless it broke or
     timed out.
     """
     connection = await pool.acquire(target.address, expect=target.name)
     try:
         answer = await work(connection)
-    except (Disconnected, DeadlinePassed):
+    except Disconnected, DeadlinePassed:
         connection.abort()  # the pool learns of it by itself
         raise
     except BaseException:

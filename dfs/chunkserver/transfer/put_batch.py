@@ -128,7 +128,7 @@ class BatchPayload:
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
         chunks = self.request.chunks
         contents = split(chunks, await receive_all(blocks, self.length or 0))
-        puts = list(map(_small_put, self._replicas, chunks, contents))
+        puts = list(map(_small_put, self._replicas, chunks, contents, strict=True))
         if self._hashes and (medium := [put for put in puts if not put.hashes]):
             await self._services.runtime.threads.run(compare_hashes, medium)
         forward_end()

@@ -75,7 +75,7 @@ class RunPayload:
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
         pieces = self.request.pieces
         contents = split(pieces, await receive_all(blocks, self.length or 0))
-        puts = list(map(_small_put, pieces, contents))
+        puts = list(map(_small_put, pieces, contents, strict=True))
         stored = await self._store.put_small(puts)
 
         sound = await sound_replicas(self._store, (put.ref for put in puts))

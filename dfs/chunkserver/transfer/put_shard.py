@@ -86,7 +86,7 @@ class ShardBatchPayload(BatchPayload):
         return replicas
 
     async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunksWritten:
-        return ChunksWritten(tuple(map(self._outcome, own, self._shards.wholes)), ())
+        return ChunksWritten(tuple(map(self._outcome, own, self._shards.wholes, strict=True)), ())
 
     def _outcome(self, held: HeldReplica | DFSError, whole: WholeChunk) -> ChunkOutcome:
         if isinstance(held, DFSError):

@@ -348,7 +348,7 @@ class QuarantineReview:
         quarantined: Copy = await store.disk.with_files(copies.examined, ref, self._path(entry))
         try:
             kept = await store.listed_copy(ref)
-        except (ReplicaCorrupt, ReplicaNotFound, Unreadable):
+        except ReplicaCorrupt, ReplicaNotFound, Unreadable:
             return  # told by the store
         await self._erase_duplicate(entry, ref, quarantined.sha256, kept)
 

@@ -312,7 +312,7 @@ class Scrubber:
                 await self._read(ref, reading, cost)
             finally:
                 reading.close()
-        except (ReplicaCorrupt, ReplicaNotFound):
+        except ReplicaCorrupt, ReplicaNotFound:
             return  # told by the store
         except DiskFailed as error:
             _log.warn("the scrub skips {ref}: {error}", ref=ref, error=error)

@@ -48,7 +48,7 @@ def new_login(options: argparse.Namespace) -> Login | None:
         return Login.parse(text_of(sys.stdin.buffer.read(logins.MAX_LENGTH), has_notes=True))
     except NotText as error:
         raise UsageError(f"cannot read the login on stdin: {error}", "") from None
-    except (ValueError, EOFError):
+    except ValueError, EOFError:
         hint = "give the whole line that `dfs user add` printed; it begins with login1:"
         raise UsageError("this is not a valid login", hint) from None
 

@@ -48,7 +48,7 @@ def _written_pid(node: Node) -> int | None:
     try:
         with open(node.pid_file, encoding="ascii") as file:
             return int(file.read().strip())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -255,7 +255,7 @@ def is_stdout(stream: BinaryIO) -> bool:
     """Whether this stream is the same file as stdout, under any name, such as /dev/stdout."""
     try:
         return os.path.sameopenfile(stream.fileno(), sys.stdout.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False  # one of them has no descriptor
 
 

@@ -41,7 +41,7 @@ async def is_file(client: Client, name: str) -> bool:
     """Whether a file has just that name, as far as the user may know."""
     try:
         await client.stat(name)
-    except (FileNotFound, PermissionDenied):
+    except FileNotFound, PermissionDenied:
         return False
     return True
 
@@ -91,7 +91,7 @@ async def names_marker(client: Client, name: str) -> bool:
     """Whether this is the name of a folder's marker.  The cluster takes that for a file, but people mean the folder."""
     try:
         return name.endswith("/") and is_marker(await client.stat(name))
-    except (FileNotFound, PermissionDenied):
+    except FileNotFound, PermissionDenied:
         return False
 
 

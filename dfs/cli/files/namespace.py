@@ -146,7 +146,7 @@ async def named_entries(client: Client, name: str, recursive: bool) -> AsyncIter
         try:
             yield await client.stat(name)
             return
-        except (FileNotFound, PermissionDenied):
+        except FileNotFound, PermissionDenied:
             pass  # the listing below is refused too, unless it is of something that the user may see
     folder = "" if name == "/" and not await is_folder(client, "/") else name and under(name)
     if pattern := await pattern_of(client, name):
@@ -372,7 +372,7 @@ async def check_not_within(client: Client, options: argparse.Namespace, sources:
         pattern = await pattern_of(client, source, options)
         parts = (pattern.escaped if pattern else glob.escape(source)).rstrip("/").split("/")
         above = target.split("/")[: len(parts)]
-        if len(above) == len(parts) and all(map(fnmatchcase, above, parts)):
+        if len(above) == len(parts) and all(map(fnmatchcase, above, parts, strict=True)):
             raise UsageError(f"{target!r} lies within {source!r}", "choose a folder beside it")
 
 

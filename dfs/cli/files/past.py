@@ -62,7 +62,7 @@ async def _was_only_folder(client: Client, word: str, when: str) -> bool:
     """Whether a folder had this name at that time, and no file did."""
     try:
         past = client.at(await client.history.moment(under(word), when, partial=True))
-    except (BadTime, PermissionDenied):  # the caller reports these when it looks for the moment itself
+    except BadTime, PermissionDenied:  # the caller reports these when it looks for the moment itself
         return False
     return await is_folder(past, word) and (word.endswith("/") or not await is_file(past, word))
 

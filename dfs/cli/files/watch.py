@@ -56,7 +56,7 @@ class PositionFile:
             return None
         except OSError as error:
             raise CommandFailed(f"cannot read {self._path}: {error.strerror}", hint) from error
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             raise CommandFailed(f"{self._path} was not written by `dfs watch`", hint, 2) from None
 
     def write(self, position: int) -> None:

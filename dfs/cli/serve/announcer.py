@@ -56,7 +56,7 @@ def log_in(login: Login, is_attended: bool = True) -> bool:
         default = logins.read(logins.path_of(login.cluster)) or login  # a login from `dfs login` stays
         try:
             logins.make_default(default)
-        except (OSError, LocalFileError):  # save_admin has said so
+        except OSError, LocalFileError:  # save_admin has said so
             return False
         if former is not None:
             print(f"dfs: {TAKEN_OVER}", file=sys.stderr, flush=True)

@@ -104,7 +104,7 @@ async def _until_stopped(runtime: Runtime, work: Callable[[], Awaitable[object]]
     """
     try:
         await work()
-    except (CommandFailed, DFSError):
+    except CommandFailed, DFSError:
         await pause(runtime.reactor, STOP_PATIENCE)
         raise
 

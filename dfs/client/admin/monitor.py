@@ -6,7 +6,7 @@ Nothing here waits for an election or for a dead server: what does not answer wi
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import Factory, define
 from twisted.internet.defer import Deferred
@@ -78,8 +78,6 @@ from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.timeout import deadline
 
-Answer = TypeVar("Answer")
-
 MAX_BUCKETS = 200
 """First folders whose usage is exported: each is three series in Prometheus."""
 
@@ -111,7 +109,7 @@ async def gather_facts(
     best = best_view(look.views)
     address = look.leader_address
 
-    async def optional(request: object, kind: type[Answer]) -> Answer | None:
+    async def optional[Answer](request: object, kind: type[Answer]) -> Answer | None:
         try:
             return None if address is None else await ask(runtime, address, request, kind, via)
         except DFSError:  # see Facts
@@ -294,7 +292,7 @@ class Monitor:
     async def _if_answered(self, question: Coroutine[Any, Any, None]) -> None:
         try:
             await deadline(Deferred.fromCoroutine(question), STATUS_TIMEOUT, self._context.runtime.reactor)
-        except (DFSError, DeadlineExceeded):
+        except DFSError, DeadlineExceeded:
             return  # it is away: its series are missing, which is how Prometheus says so
 
     async def _ask_member(self, member: dict[str, Any]) -> MetaMetrics:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from types import MappingProxyType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from attrs import asdict, evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
@@ -57,7 +57,6 @@ from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.timeout import wait_at_most
 
-Answer = TypeVar("Answer")
 Via = Login | LeaderCaller | None
 """How to reach the members: by new connections with a login, or by a caller that keeps its connections."""
 
@@ -65,7 +64,7 @@ STATUS_TIMEOUT = 2.0
 STRAGGLER_TIMEOUT = 0.5  # seconds that the others have once one has answered
 
 
-async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer], via: Via = None) -> Answer:
+async def ask[Answer](runtime: Runtime, address: str, request: object, kind: type[Answer], via: Via = None) -> Answer:
     """Send a request to one node.  The default login is the one saved for its cluster.  Raises DFSError."""
     if via is not None and not isinstance(via, Login):
         return cast(

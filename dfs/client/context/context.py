@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from weakref import proxy
 
 from attrs import define, evolve, field, frozen
@@ -51,8 +51,6 @@ from dfs.runtime.concurrency import after, cancellable
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Semaphore
 from dfs.runtime.timeout import wait_at_most
-
-A = TypeVar("A")
 
 UPLOAD_MEMORY = 128 << 20
 """Bytes that the chunks in flight of all uploads hold together, where nobody said how many these are to be.  That is
@@ -180,18 +178,18 @@ class Context:
             return latest.reason
         return (self.search.probe or self.caller).obstacle(after)
 
-    def read(self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
+    def read[A](self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
         """Like :meth:`ask`, for GetFile, ListChunks and ListFiles.  With ``any_member`` a follower may answer."""
         return self._ask(request, answer, self.any_member)
 
-    def ask(self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
+    def ask[A](self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
         """Send a request to the leader, and return its answer, which is of the class ``answer``.
 
         Raises the leader's error, or Unavailable after ``patience``.
         """
         return self._ask(request, answer, None)
 
-    async def _ask(self, request: object, answer: type[A], any_member: AnyMember | None) -> A:
+    async def _ask[A](self, request: object, answer: type[A], any_member: AnyMember | None) -> A:
         if not self.search.is_over:  # a client need not be entered
             await self.log_in()
         if self.when is not None:
@@ -235,7 +233,7 @@ class Context:
         None."""
         return next(map(large_messages_lost, filter(self.pool.paths.probes.loses_large, addresses)), None)
 
-    async def put_at(self, server: Target, put: Callable[[IConnection], Coroutine[Deferred[Any], Any, A]]) -> A:
+    async def put_at[A](self, server: Target, put: Callable[[IConnection], Coroutine[Deferred[Any], Any, A]]) -> A:
         """Call ``put`` with a pooled connection to a chunk server.
 
         The connection is reused afterwards, unless the put timed out: the next put would then wait behind unsent bytes.
@@ -256,7 +254,7 @@ class Context:
         """Ask the leader for the cluster time in milliseconds.  The times of events refer to it."""
         return (await self.ask(ListNodes(0, 1), NodePage)).cluster_time_ms
 
-    async def mutate(self, make: Callable[[Operation], object], answer: type[A], repeatable: bool = True) -> A:
+    async def mutate[A](self, make: Callable[[Operation], object], answer: type[A], repeatable: bool = True) -> A:
         """Send a change to the leader, so that it is applied exactly once.  ``make`` builds the request from an
         operation id.
 

@@ -12,7 +12,7 @@ import math
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
@@ -43,7 +43,6 @@ CHUNKS_PER_PAGE = 64  # chunks that are listed at once; as many such pages are k
 EXTENTS_PER_PAGE = 256  # extents that are listed at once
 MAX_REPLACEMENTS = 10  # how often a file may be replaced while it is read
 
-T = TypeVar("T")
 ReadSmall = Callable[[FileInfo, ChunkInfo], Coroutine[Deferred[Any], Any, bytes | None]]
 """Reads the only chunk of some content in a batch with others.  It gives None if that needs a read of its own."""
 
@@ -63,7 +62,7 @@ def file_gone(name: str) -> FileGone:
     return FileGone(f"{name!r} was deleted while it was read", "the file is gone; list the names that are there")
 
 
-async def retry_if_replaced(
+async def retry_if_replaced[T](
     context: Context, info: FileInfo, read: Callable[[FileInfo], Awaitable[T]], may_repeat: Callable[[], bool]
 ) -> T:
     """Read a whole file with ``read``.  If the file is replaced meanwhile, start again with the one that has its name

@@ -25,9 +25,9 @@ from attrs import evolve
 from zope.interface import implementer
 
 from dfs.client.context import Context
-from dfs.client.destination import FileDestination, MemoryDestination
+from dfs.client.destination import FileDestination, MemoryDestination, PieceDestination
 from dfs.client.download.chunk_map import ChunkMap, ChunkWalk, ReadSmall
-from dfs.client.download.prefetch import STALL_TIMEOUT, Borrow, InMemory, Prefetch
+from dfs.client.download.prefetch import STALL_TIMEOUT, Borrow, Prefetch
 from dfs.client.download.read import read_into
 from dfs.client.errors import ChunkUnreadable, FileGone, LocalFileError, OutputExists
 from dfs.client.progress import Meter
@@ -256,7 +256,7 @@ async def download_to_stream(
     chunks.check()
 
 
-async def stream_chunks(
+async def stream_chunks[InMemory: (MemoryDestination, PieceDestination)](
     context: Context,
     chunks: ChunkWalk,
     kind: type[InMemory],

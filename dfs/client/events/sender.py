@@ -156,7 +156,7 @@ class Sender:
                 former = loop.attempts
                 try:
                     has_more = await loop.round(await self._client())
-                except (DFSError, SettingError):
+                except DFSError, SettingError:
                     """The cluster is away, which status reports.  The events wait there."""
                 except CancelledError:
                     raise

@@ -5,13 +5,12 @@ from __future__ import annotations
 import json
 import re
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from dfs.client.iam.document import parse_json, shown
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.values import LAST_DATE_MS
 
-T = TypeVar("T")
 EPOCH = datetime.fromtimestamp(0, UTC)
 _KINDS: dict[type[Any], str] = {str: "a string", int: "a whole number", list: "a list", dict: "an object"}
 
@@ -69,7 +68,7 @@ class Fields:
         try:
             moment = datetime.fromisoformat(text) if (text := self.text(key)) else EPOCH
             return min(max(0, (moment - EPOCH) // timedelta(milliseconds=1)), LAST_DATE_MS)
-        except (ValueError, TypeError):  # the second for a time without a zone
+        except ValueError, TypeError:  # the second for a time without a zone
             raise self._wrong(key, "a time like 2030-01-01T00:00:00Z") from None
 
     def policy(self, key: str) -> bytes | None:
@@ -79,7 +78,7 @@ class Fields:
         document = self._get(key, dict)
         return json.dumps(document, separators=(",", ":")).encode() if any(document.values()) else b""
 
-    def _get(self, key: str, kind: type[T]) -> T:
+    def _get[T](self, key: str, kind: type[T]) -> T:
         if (value := self._values.get(key)) is None:
             return kind()
         if not isinstance(value, kind) or isinstance(value, bool):

@@ -352,7 +352,7 @@ class BucketImport:
             try:
                 if is_due(setting):
                     await self._make(setting, wanted)
-            except (Unavailable, ClusterFull):
+            except Unavailable, ClusterFull:
                 raise
             except DFSError as error:
                 self._observer.failed(f"{self.name}, {setting.name}", error)

@@ -80,7 +80,7 @@ class Drives:
             parity = max(0, int(found["backend"].get("standardSCParity") or 0))
             per_set = int((found["backend"].get("totalDrivesPerSet") or [len(drives)])[0])
             return cls(spaces, parity, max(per_set, parity + 1))
-        except (ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError):
+        except ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError:
             raise BadAnswer("the source does not describe its drives as MinIO does") from None
 
     def has(self, disk: Disk) -> bool:

@@ -96,7 +96,7 @@ def time_ms(text: str) -> int:
     """Parse an ISO 8601 time into milliseconds since 1970.  Raises BadAnswer."""
     try:
         return min(max(1, (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1)), LAST_DATE_MS)
-    except (ValueError, TypeError):  # the second for a time without a zone
+    except ValueError, TypeError:  # the second for a time without a zone
         raise BadAnswer(f"the source has sent {text[:40]!r} as a time") from None
 
 

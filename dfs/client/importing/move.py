@@ -24,7 +24,6 @@ tell a delete marker from no version at all, so both would store such a name.  A
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Sequence
-from typing import TypeVar
 
 from attrs import Factory, define, evolve, frozen
 
@@ -41,8 +40,6 @@ from dfs.client.sync.s3 import FromBucket
 from dfs.health.words import count
 from dfs.protocol.errors import FileTooLarge
 from dfs.runtime.concurrency import for_each, pause
-
-T = TypeVar("T")
 
 MAX_BATCH_NAMES = 1000
 MAX_BATCH_COST = 4 << 30  # bytes on the disks
@@ -196,11 +193,11 @@ class BucketMove:
                     proven[proof.key] = proof.versions
                 else:
                     weak.append(proof)
-            except (ClusterFull, FileTooLarge):
+            except ClusterFull, FileTooLarge:
                 full.append(name.key)
             except Unavailable:
                 raise
-            except (Replaced, FileNotFound):  # MinIO's listing may be older than the erasing; the next pass will tell
+            except Replaced, FileNotFound:  # MinIO's listing may be older than the erasing; the next pass will tell
                 pass
             except DFSError as error:
                 self._fail(name.key, error)
@@ -358,6 +355,6 @@ class BucketMove:
             await pause(self._reactor, POLL_INTERVAL)
 
 
-async def _each_of(items: Iterable[T]) -> AsyncIterator[T]:
+async def _each_of[T](items: Iterable[T]) -> AsyncIterator[T]:
     for item in items:
         yield item

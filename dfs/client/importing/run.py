@@ -196,7 +196,7 @@ class _Import:
         for bucket in list(self._buckets):
             try:
                 await step(bucket)
-            except (Unavailable, ClusterFull):
+            except Unavailable, ClusterFull:
                 raise
             except DFSError as error:
                 self._observer.failed(bucket.name, error)

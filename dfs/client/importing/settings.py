@@ -10,7 +10,7 @@ import json
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 from xml.etree.ElementTree import Element
 
 from attrs import evolve, frozen
@@ -36,15 +36,13 @@ from dfs.protocol.messages.public import PublicBlock
 from dfs.protocol.rights.rules import show_rule
 from dfs.runtime.units import format_size
 
-T = TypeVar("T")
-
 ADMIN_API = "/minio/admin/v3/"
 MAX_LENGTH = 1 << 20  # of one setting's document
 PERIODS = {"Days": DAY_MS, "Years": DAY_MS * 1461 // 4}
 
 
 @frozen
-class Setting(ABC, Generic[T]):
+class Setting[T](ABC):
     """
     A bucket setting that an import copies.
 
@@ -257,7 +255,7 @@ class QuotaSetting(Setting[int]):
         try:
             found = json.loads(text or "{}")
             size = min(max(0, int(found.get("size") or found.get("quota") or 0)), (1 << 63) - 1)
-        except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):
+        except ValueError, TypeError, AttributeError, OverflowError, RecursionError:
             raise BadAnswer("the quota of the source cannot be understood") from None
         if size and found.get("quotatype") == "fifo":
             self.left_out("the quota that deletes the oldest objects; `dfs expire` deletes by age")

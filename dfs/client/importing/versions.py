@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import Factory, define, evolve, frozen
 from xxhash import xxh3_128
@@ -47,7 +47,6 @@ from dfs.runtime.locks import Semaphore, locked
 
 ENCRYPTED = "x-amz-server-side-encryption"
 
-T = TypeVar("T")
 
 MAX_DELETIONS = 1000
 MAX_DELETED_BYTES = 1 << 30
@@ -269,7 +268,7 @@ class VersionImport:
             await self._erase(each, present)
         return copies
 
-    async def _in_turn(self, version: SourceVersion, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def _in_turn[T](self, version: SourceVersion, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         return await (work() if (version.size or 0) <= MAX_SMALL_FILE else locked(self._large, work))
 
     # ---- proving
@@ -339,9 +338,9 @@ class VersionImport:
                     return
                 self._totals.add(plan, self._scheme)
                 await visit(name, plan)
-            except (Unavailable, ClusterFull):
+            except Unavailable, ClusterFull:
                 raise
-            except (Replaced, FileNotFound):  # it has changed since it was listed, which the comparison will tell
+            except Replaced, FileNotFound:  # it has changed since it was listed, which the comparison will tell
                 self._totals.differing += 1
             except DFSError as error:
                 self._observer.failed(self._folder + name.key, error)

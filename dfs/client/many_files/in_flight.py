@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from dfs.protocol.limits import MAX_SMALL
 from dfs.runtime.byte_semaphore import ByteSemaphore
-
-T = TypeVar("T")
 
 READ_AHEAD = 16
 """Local files read by one call on a thread."""
@@ -35,7 +33,7 @@ class Budget:
         self._bytes = ByteSemaphore(MAX_BYTES - (parallel + READ_AHEAD) * MAX_SMALL)
         self._chunk_share = self._bytes.size // parallel  # so at most ``parallel`` chunks are in flight
 
-    def holding(
+    def holding[T](
         self, size: int, chunk_size: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]
     ) -> Coroutine[Deferred[Any], Any, T]:
         """Run the transfer of a file once there is room for it."""
@@ -55,7 +53,7 @@ class Window:
         self._places = ByteSemaphore(parallel)
         self._places.acquire(parallel - self._width)  # type: ignore[unused-awaitable]  # they are free
 
-    async def holding(self, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
+    async def holding[T](self, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
         """Run the download of a file once the window has a place for it."""
         await self._places.acquire(1)
         began = self._clock.seconds()

@@ -152,7 +152,7 @@ class UploadMany:
         while (found := await locked(self._feeding, self._next)) is not None:
             try:
                 skipped, size = await self._upload(found, budget)
-            except (Unavailable, ClusterFull):
+            except Unavailable, ClusterFull:
                 raise
             except DFSError as error:
                 self._on_done(Ended(found.pair.name, found.pair.path, 0, False, error))

@@ -63,7 +63,7 @@ def discovered(provider: Provider) -> Provider:
 def _configuration(issuer: str, authority: str) -> dict[str, Any]:
     try:
         tls_context(authority)
-    except (ssl.SSLError, TypeError):
+    except ssl.SSLError, TypeError:
         raise BadName("the authority is not a certificate", "give one in PEM") from None
     try:
         answer = fetch(issuer + WELL_KNOWN, authority=authority)

@@ -199,7 +199,7 @@ class Editor:
             source = Source(name, shared.file.file_id, offset, piece.end - piece.start)
             try:
                 return await self._multipart.copy_part(upload, number, source)
-            except (FileNotFound, PreconditionFailed):
+            except FileNotFound, PreconditionFailed:
                 if is_own:
                     raise
                 # The other file has lost its name since.  It can still be read by its id.

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from attrs import evolve, frozen
 
@@ -36,7 +36,6 @@ __all__ = [
     "Difference", "DifferenceKind", "Emptied", "History", "KeptVersion", "Past", "UndoResult", "milliseconds", "view_of"
 ]  # fmt: skip
 
-Answer = TypeVar("Answer")
 
 PARALLEL_REQUESTS = 32  # requests that erase or purge
 
@@ -425,7 +424,9 @@ class History:
         await self._for_each((each async for each in listed if stamp is None or each.until <= stamp), purge)
         return Emptied(files, size)
 
-    async def _for_each(self, items: AsyncIterator[Answer], do: Callable[[Answer], Coroutine[Any, Any, None]]) -> None:
+    async def _for_each[Answer](
+        self, items: AsyncIterator[Answer], do: Callable[[Answer], Coroutine[Any, Any, None]]
+    ) -> None:
         """Call ``do`` for each item, PARALLEL_REQUESTS at a time.  It reads one item ahead, because the request for
         the next page of a listing may refer to an item that ``do`` deletes.
         """
@@ -482,7 +483,9 @@ class History:
         """
         return await self._context.ask(m.ListChanges(under(folder), after, properties), m.ChangePage)
 
-    async def _change(self, request: Callable[..., object], answer: type[Answer], folder: str, *fields: Any) -> Answer:
+    async def _change[Answer](
+        self, request: Callable[..., object], answer: type[Answer], folder: str, *fields: Any
+    ) -> Answer:
         check_name(folder)
         return await self._context.mutate(
             lambda operation: request(operation, under(folder), *fields), answer, repeatable=False

@@ -49,7 +49,7 @@ def parse_time(text: str, now: datetime) -> datetime:
             raise BadTime(f"{text!r} may end in a time of day or in a zone", forms)
         if re.match(_DATE, normal):
             return with_zone(datetime.fromisoformat(normal))
-    except (KeyError, ValueError, OverflowError, OSError):
+    except KeyError, ValueError, OverflowError, OSError:
         pass  # the sentence below names the forms that are known
     raise BadTime(f"{text!r} is not a time", FORMS)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 
@@ -15,8 +15,6 @@ from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import Locking, Versioning
 from dfs.protocol.messages.history import Retention, Version, VersionPage
 from dfs.protocol.values import FileId, Properties, Provenance, When
-
-Answer = TypeVar("Answer")
 
 
 class Versions:
@@ -127,6 +125,8 @@ class Versions:
         """
         return await self._change(m.SetLock, FileInfo, name, version_id, retention, legal_hold, bypass, by_import)
 
-    async def _change(self, request: Callable[..., object], answer: type[Answer], name: str, *fields: Any) -> Answer:
+    async def _change[Answer](
+        self, request: Callable[..., object], answer: type[Answer], name: str, *fields: Any
+    ) -> Answer:
         check_name(name)
         return await self._context.mutate(lambda operation: request(operation, name, *fields), answer, repeatable=False)

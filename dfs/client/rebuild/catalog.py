@@ -17,7 +17,6 @@ from contextlib import contextmanager
 from hashlib import blake2b
 from itertools import count, groupby
 from operator import attrgetter
-from typing import Generic, TypeVar
 
 from attrs import evolve, frozen
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -30,9 +29,6 @@ from dfs.kv.interfaces import Batch, prefix_end
 from dfs.kv.memory import MemoryStore
 from dfs.protocol.messages import BACKUP_PART, Recipe
 from dfs.protocol.values import FileId
-
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 
 CACHE_KIB = 32 << 10
 PAGE_SIZE = 256
@@ -132,7 +128,7 @@ class _SealedStore:
         self._store.close()
 
 
-class _Table(Generic[Key, Value]):
+class _Table[Key, Value]:
     """A part of the store that is used like a dict."""
 
     def __init__(self, store: _SealedStore, letter: bytes, encode: Callable[[Key], bytes]) -> None:

@@ -17,7 +17,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Container, Itera
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import TypeVar
 
 from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred
@@ -68,8 +67,6 @@ from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, FileId, Generation, PartKey, Purpose, label_name, parse_label_name
 from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.interfaces import Runtime
-
-Item = TypeVar("Item")
 
 PAGE_SIZE = 256
 """Files that are taken from the catalog at once."""
@@ -439,14 +436,14 @@ class Rebuild:
         for server, replica in replicas:
             try:
                 recipe = recipe_codec.decode(await self._lists.read(server, replica.held))
-            except (DFSError, Malformed):
+            except DFSError, Malformed:
                 continue  # if no other replica does, its file is reported as incomplete
             expected = label_name(recipe.file.name, PartKey(recipe.file.file_id, 0, sha256=replica.held.sha256))
             if replica.description is not None and replica.description.label.name == expected:
                 return recipe
         return None
 
-    async def _pages(self, items: Iterator[Item], size: int = PAGE_SIZE) -> AsyncIterator[list[Item]]:
+    async def _pages[Item](self, items: Iterator[Item], size: int = PAGE_SIZE) -> AsyncIterator[list[Item]]:
         """Take items from an iterator of the catalog, on its executor."""
         while page := await self._executor.run(list, islice(items, size)):
             yield page

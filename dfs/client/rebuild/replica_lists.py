@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Container, Itera
 from contextlib import suppress
 from itertools import chain, groupby
 from operator import attrgetter, itemgetter
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from attrs import define, field, frozen
 
@@ -40,8 +40,6 @@ from dfs.protocol.redundancy import chunk_of, data_of
 from dfs.protocol.values import FileId, Generation, Purpose, Role, cluster_id_of
 from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.interfaces import Runtime
-
-Row = TypeVar("Row")
 
 FOOTER_PAGE = 200
 INDEX_PAGE = MAX_INDEX_PAGE // 4
@@ -191,7 +189,7 @@ class Server:
 
 
 @frozen
-class Span(Generic[Row]):
+class Span[Row]:
     """The rows of each server with a position above ``after`` and up to ``upto``, in order."""
 
     after: int
@@ -200,7 +198,7 @@ class Span(Generic[Row]):
 
 
 @define
-class _Cursor(Generic[Row]):
+class _Cursor[Row]:
     """The position of a merge in one server's list.  ``rows`` have been fetched and not passed on yet."""
 
     fetch: Callable[[int, int], Awaitable[tuple[list[Row], int]]]
@@ -372,7 +370,7 @@ class ReplicaLists:
         self._pool.release(connection)
         return bytes(found.data)
 
-    async def _merged(
+    async def _merged[Row](
         self, cursors: Mapping[Server, _Cursor[Row]], ids: range, page: int, position_of: Callable[[Row], int]
     ) -> AsyncIterator[Span[Row]]:
         after, last = _bounds(ids)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from dfs.client.context import Context
 from dfs.codec.record import record
@@ -13,8 +12,6 @@ from dfs.protocol.messages import ChunkOutcome, ChunksWritten, PutChunks
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId, Generation, Target
 from dfs.runtime.concurrency import cancellable
-
-Outcome = TypeVar("Outcome")
 
 
 @record
@@ -54,7 +51,7 @@ async def put_batch(
     return as_many(written.outcomes, request.chunks)
 
 
-def as_many(outcomes: Sequence[Outcome], parts: Sequence[object]) -> Sequence[Outcome]:
+def as_many[Outcome](outcomes: Sequence[Outcome], parts: Sequence[object]) -> Sequence[Outcome]:
     """Return ``outcomes``.  Raises InternalError unless there is exactly one for each part."""
     if len(outcomes) != len(parts):
         raise InternalError(f"{len(outcomes)} outcomes were answered for {len(parts)} parts")

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Coroutine, Hashable, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from attrs import define
 from twisted.internet.defer import CancelledError, Deferred
@@ -21,9 +21,6 @@ from twisted.python.failure import Failure
 from dfs.client.errors import PermissionDenied, Unavailable
 from dfs.protocol.errors import Busy
 
-Part = TypeVar("Part")
-Outcome = TypeVar("Outcome")
-
 MAX_WAITING = 10_000
 """Parts that may wait.  A further one raises Busy."""
 
@@ -32,13 +29,13 @@ LINGER_SECONDS = 0.02
 
 
 @define(eq=False)
-class _Waiting(Generic[Part, Outcome]):
+class _Waiting[Part, Outcome]:
     part: Part
     done: Deferred[Outcome]
     after: int  # how many batches had left when it came
 
 
-class Coalescer(Generic[Part, Outcome]):
+class Coalescer[Part, Outcome]:
     """Gathers the parts that many callers add into batches, and gives each caller the outcome of its part.
 
     :param send: sends a batch, and returns an outcome for each part in order.  Its error goes to every caller.

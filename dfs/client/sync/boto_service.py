@@ -12,7 +12,7 @@ from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote, urlencode
 
 import boto3
@@ -48,8 +48,6 @@ from dfs.client.sync.retries import RetryLimits
 from dfs.codec.text import pasted
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import IThreads
-
-T = TypeVar("T")
 
 TOKEN_SECONDS = 3600
 
@@ -199,7 +197,7 @@ class BotoService(Service):
         super()._note_minio()
         self.client.meta.events.register("before-call.s3.GetObject", _ask_for_tags, unique_id="dfs-tags")
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: Any) -> T:
         with self._translated():
             result: T = await self._threads.run(function, *arguments)
         return result
@@ -387,6 +385,6 @@ def _timestamp(text: str) -> datetime | None:
         return datetime.fromisoformat(text) if text.endswith("Z") else parsedate_to_datetime(text)
     try:
         parsed: datetime = parse_timestamp(text)
-    except (ValueError, OverflowError, RuntimeError):
+    except ValueError, OverflowError, RuntimeError:
         return None
     return parsed

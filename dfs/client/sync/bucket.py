@@ -16,7 +16,7 @@ from datetime import datetime
 from functools import partial
 from io import BytesIO
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve, frozen
 
@@ -27,8 +27,6 @@ from dfs.client.sync.retries import Retries, RetryLimits
 from dfs.client.sync.route import RequestFailed
 from dfs.runtime.concurrency import pause
 from dfs.runtime.locks import Lock
-
-T = TypeVar("T")
 
 FIRST_PATIENCE = 5.0
 """Seconds for which a service is tried that has never answered.  Its address is more likely wrong than its line."""
@@ -163,14 +161,14 @@ class Service(ABC):
         self._spacing = WriteSpacing(reactor)
 
     @abstractmethod
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Run a blocking function once on a thread, and translate its errors.  Raises DFSError."""
 
     def status_of(self, error: Exception) -> int:
         """The HTTP status of an error that ``client`` has raised, or 0 if it has none."""
         return 0
 
-    async def request(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def request[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Run a blocking function that uses ``client``, and repeat it after an error that may pass.  Raises DFSError.
 
         The function must give the same result when it is called again.  The pages of a paginator do not: after an error
@@ -187,7 +185,7 @@ class Service(ABC):
         self._failures = 0
         return result
 
-    async def _repeat(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _repeat[T](self, function: Callable[..., T], *arguments: Any) -> T:
         limits = self._limits
         if not self._has_answered:
             patience = min(limits.errors, FIRST_PATIENCE)
@@ -212,7 +210,7 @@ class Service(ABC):
         """Make one request.  Raises DFSError."""
         return await self.request(lambda: getattr(self.client, operation)(**parameters))
 
-    async def write(self, at: Mapping[str, str], function: Callable[[], T]) -> T:
+    async def write[T](self, at: Mapping[str, str], function: Callable[[], T]) -> T:
         """Run a function that replaces or deletes an object, WRITE_GAP after the last one for its key."""
         if self.is_minio or self.is_dfs:
             return await self.request(function)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import stat as modes
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from attrs import define, evolve, frozen
 
@@ -92,7 +92,7 @@ class Swap:
 
 Step = Change | Swap | Skipped
 
-Walk: TypeAlias = AsyncIterator["Step | Walk"]
+type Walk = AsyncIterator[Step | Walk]
 """Steps in their order.  A walk among them stands for its own steps."""
 
 

@@ -26,7 +26,7 @@ async def plain_entry(bucket: Bucket, encryption: Encryption, path: str, entry: 
             found = entry if entry.headers else await holder.head(key, entry.version)
             summary = encryption.summary(place, found.headers or {})
             size = summary.size if summary.stored_size == found.size else entry.size
-        except (FileNotFound, Tampered):
+        except FileNotFound, Tampered:
             size = entry.size
     return evolve(entry, size=size, stored_size=entry.size)
 

@@ -218,7 +218,7 @@ class Encryption:
                 raise age.Inauthentic
             salt = data[1:_SALT_END]
             plain = age.decrypt(self._record_key(salt, place, is_moved), data[_SALT_END:])
-        except (ValueError, age.Inauthentic):
+        except ValueError, age.Inauthentic:
             raise tampered("the metadata of its object is damaged, or somebody has changed it") from None
 
         place_hash, size, stanza_length = _FIELDS.unpack_from(plain)

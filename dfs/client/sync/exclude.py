@@ -57,7 +57,7 @@ def _compile(pattern: str) -> tuple[re.Pattern[str], bool]:
         else:
             start = "/"
         return re.compile(rf"{start}{expression}\Z", re.DOTALL), not folders_only
-    except (re.error, KeyError):
+    except re.error, KeyError:
         hint = r"check what stands in [ ], or write \[ for the bracket itself"
         raise UsageError(f"the pattern {pattern!r} of --exclude is malformed", hint) from None
 

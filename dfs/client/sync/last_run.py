@@ -73,7 +73,7 @@ class LastRun:
         """When the last run in this direction began and ended, or zeros."""
         try:
             began_ns, ended_ns = map(int, self._path(fetches).read_text("ascii").split())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0, 0
         if not began_ns <= ended_ns <= self.now_ns():  # the clock was set back
             return 0, 0

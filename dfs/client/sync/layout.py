@@ -135,7 +135,7 @@ class Layout:
             return await self.bucket.head(path)
         except BadAnswer:
             raise
-        except (FileNotFound, Refused):  # the second: no object can have this name
+        except FileNotFound, Refused:  # the second: no object can have this name
             return None
 
     def _never_fits(self, path: str) -> bool:

@@ -322,7 +322,7 @@ def _record(headers: Mapping[str, str]) -> dict[str, str]:
     if "packed" in record:
         try:
             text = zlib.decompressobj().decompress(urlsafe_b64decode(record["packed"]), MAX_RECORD).decode()
-        except (ValueError, zlib.error):
+        except ValueError, zlib.error:
             raise damaged from None
         record = {"sum": ""} | dict(parse_qsl(text, keep_blank_values=True))
     if record.keys() & {"md5", "sum"} and record.get("sum") != _sum(record):  # 0.5.0 wrote neither

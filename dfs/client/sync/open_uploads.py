@@ -74,7 +74,7 @@ class OpenUploads:
             content, _ = await self.bucket.read(own_path)
             found = {"seed": ""} | json.loads(content)
             note = Note(**{each.name: str(found[each.name]) for each in fields(Note)})
-        except (FileNotFound, ValueError, TypeError, KeyError, RecursionError):
+        except FileNotFound, ValueError, TypeError, KeyError, RecursionError:
             return None
         return note if note.own_path == own_path else None
 

@@ -145,7 +145,7 @@ class FlatRoute(Route):
             copy = partial(self._copy, change, meter.advance)
             try:
                 size = await (copy() if change.entry.size <= MAX_SMALL_FILE else locked(self.budget.large_files, copy))
-            except (Unavailable, ClusterFull):
+            except Unavailable, ClusterFull:
                 raise
             except DFSError as failure:
                 error = failure

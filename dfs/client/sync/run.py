@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import AsyncIterator, Awaitable
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -28,8 +27,6 @@ from dfs.client.sync.route import Route
 from dfs.runtime.concurrency import gather
 
 AT_ONCE = 16  # deletions, and changes of times
-
-T = TypeVar("T")
 
 
 class Sync:
@@ -220,6 +217,6 @@ async def _additions(steps: AsyncIterator[Step]) -> AsyncIterator[Step]:
             yield step
 
 
-async def _each(*items: T) -> AsyncIterator[T]:
+async def _each[T](*items: T) -> AsyncIterator[T]:
     for item in items:
         yield item

@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from io import BytesIO
-from typing import TypeVar
 
 from attrs import evolve, frozen
 
@@ -40,8 +39,6 @@ from dfs.protocol.messages import FileInfo
 from dfs.protocol.security.mirror_keys import SEED_LENGTH
 from dfs.runtime.concurrency import gather
 from dfs.runtime.locks import Lock, locked
-
-T = TypeVar("T")
 
 PART_SIZE = 16 << 20
 MAX_PART = 5 << 30  # this and the next are the limits of S3
@@ -106,7 +103,7 @@ class Sender:
         random = seed.encode(errors="replace")  # that of a note may be anything
         return _Body(file, await self.route.runtime.threads.run(self.encryption.encrypt, place, file.info, random))
 
-    async def _in_any_form(self, body: _Body, md5: str, request: Callable[..., Awaitable[T]]) -> T:
+    async def _in_any_form[T](self, body: _Body, md5: str, request: Callable[..., Awaitable[T]]) -> T:
         """Make a request with the ``Headers`` of a file, in the first form that the service takes.  Raises Refused."""
         if body.encrypted:
             return await request(Headers=body.encrypted.headers)
@@ -251,7 +248,7 @@ class Sender:
             await self._uploads.save(note)
         except Garbled:
             raise
-        except (PermissionDenied, Refused):
+        except PermissionDenied, Refused:
             return False
         return True
 

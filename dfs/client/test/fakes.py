@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from attrs import Factory, define, evolve
 from twisted.internet.defer import Deferred, fail, succeed
@@ -38,8 +38,6 @@ from dfs.protocol.values import (
     file_digest,
 )
 from dfs.simulation.world.host import SimulatedHost, World
-
-T = TypeVar("T")
 
 CLUSTER = bytes(range(16))
 CHUNK = 64 << 10
@@ -121,7 +119,7 @@ class FakeMetadata:
 
     # ---- requests
 
-    def of(self, kind: type[T]) -> list[T]:
+    def of[T](self, kind: type[T]) -> list[T]:
         """What was asked of a kind."""
         return [request for request in self.asked if isinstance(request, kind)]
 
@@ -404,7 +402,7 @@ class FakeCluster:
     def client(self) -> Client:
         return Client(self.context)
 
-    def run(self, work: Coroutine[Deferred[Any], Any, T], timeout: float = 60.0) -> T:
+    def run[T](self, work: Coroutine[Deferred[Any], Any, T], timeout: float = 60.0) -> T:
         """Its result; whatever it raises."""
         return cast(T, self.world.run_until(Deferred.fromCoroutine(work), timeout))
 

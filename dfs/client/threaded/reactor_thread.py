@@ -19,7 +19,7 @@ from concurrent.futures import Future
 from concurrent.futures import wait as wait_for
 from functools import partial
 from operator import attrgetter
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from twisted.internet.defer import Deferred
 from twisted.internet.pollreactor import PollReactor
@@ -33,9 +33,7 @@ from dfs.protocol.values import When
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.errors import SettingError
 
-T = TypeVar("T")
-
-Work = Callable[[], Coroutine[Deferred[Any], Any, T]]
+type Work[T] = Callable[[], Coroutine[Deferred[Any], Any, T]]
 Finder = Callable[[api.Client], Any]
 """Finds a method, or a group of calls, at the client on the reactor's thread."""
 
@@ -52,7 +50,7 @@ class ReactorThread:
         self._thread = threading.Thread(target=self.reactor.run, args=(False,), name="dfs-reactor", daemon=True)
         self._thread.start()
 
-    def begin(self, work: Work[T]) -> Future[T]:
+    def begin[T](self, work: Work[T]) -> Future[T]:
         """
         Run ``work`` on the reactor's thread, and return a future of its result.  Cancelling the future cancels the
         work.
@@ -63,7 +61,7 @@ class ReactorThread:
         self.reactor.callFromThread(self._start, work, future)
         return future
 
-    def _start(self, work: Work[T], future: Future[T]) -> None:
+    def _start[T](self, work: Work[T], future: Future[T]) -> None:
         def cancel(future: Future[T]) -> None:
             if future.cancelled():
                 self.reactor.callFromThread(running.cancel)
@@ -80,7 +78,7 @@ class ReactorThread:
         future.add_done_callback(cancel)
         running.addBoth(end)  # type: ignore[unused-awaitable]  # the future tells
 
-    def deferred(self, future: Future[T]) -> Deferred[T]:
+    def deferred[T](self, future: Future[T]) -> Deferred[T]:
         """Wrap a future of another thread in a Deferred that can be awaited on the reactor's thread."""
 
         def end(_: object) -> None:
@@ -147,7 +145,7 @@ os.register_at_fork(after_in_child=_after_fork)
 atexit.register(_at_exit)
 
 
-def wait(future: Future[T]) -> T:
+def wait[T](future: Future[T]) -> T:
     """Block until a future has its result, and return that.  Ctrl-C cancels the work on the reactor's thread too."""
     try:
         error = future.exception()
@@ -195,7 +193,7 @@ class ThreadClient:
     def _known_meta(self) -> Sequence[str]:
         return self._meta if self._client is None else api.known_meta(self._client)
 
-    def begin(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> Future[T]:
+    def begin[T](self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> Future[T]:
         """Run ``work`` with the client on the reactor's thread, connecting first if need be.  Returns a future of its
         result.
         """
@@ -285,7 +283,7 @@ class ThreadFile:
     def __reduce__(self) -> tuple[Any, ...]:
         return _reopen, (self._client, self.remote.state)
 
-    def begin(self, work: Callable[[RemoteFile], Coroutine[Deferred[Any], Any, T]]) -> Future[T]:
+    def begin[T](self, work: Callable[[RemoteFile], Coroutine[Deferred[Any], Any, T]]) -> Future[T]:
         """Run ``work`` with the file on the reactor's thread, and return a future of its result."""
 
         async def run(client: api.Client) -> T:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer
@@ -26,8 +26,6 @@ from dfs.protocol.messages import ChunkWritten, PutChunk
 from dfs.runtime.concurrency import cancellable
 from dfs.runtime.flow_switch import FlowSwitch
 from dfs.runtime.interfaces import IThreads
-
-R = TypeVar("R")
 
 
 @implementer(IPushProducer)
@@ -118,7 +116,7 @@ class ChunkSender:
         self._put.register_producer(GateProducer(self._gate))
         self._ahead = content.read(0)
 
-    def _ended(self, result: R) -> R:
+    def _ended[R](self, result: R) -> R:
         """Wake the sender, because the answer came or the put failed."""
         self._over = True
         self._gate.open()

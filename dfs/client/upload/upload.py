@@ -223,7 +223,7 @@ class Upload:
         """
         try:
             await self._context.ask(RenewLease(self._granted.file_id, self._granted.epoch), Lease)
-        except (StaleEpoch, UploadGone):
+        except StaleEpoch, UploadGone:
             raise
         except DFSError as error:
             _log.debug("the lease is renewed later: {error}", error=error)
@@ -288,7 +288,7 @@ async def upload_path(context: Context, path: str, options: UploadOptions, progr
         )
         try:
             digest = await upload.run()
-        except (LocalFileChanged, ClusterFull):  # what is durable is of no use, or would keep the disks full for a day
+        except LocalFileChanged, ClusterFull:  # what is durable is of no use, or would keep the disks full for a day
             await abort_upload(context, start.granted.file_id, start.granted.epoch)
             raise
 

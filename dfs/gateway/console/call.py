@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
@@ -33,7 +33,6 @@ from dfs.runtime.concurrency import gather
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.timeout import deadline
 
-T = TypeVar("T")
 Document = dict[str, Any]
 
 MAX_BODY = 1 << 20
@@ -71,7 +70,7 @@ class Call:
         return self.text(key) if isinstance(self.arguments, dict) and key in self.arguments else ""
 
 
-def argument(document: object, key: str, kind: type[T]) -> T:
+def argument[T](document: object, key: str, kind: type[T]) -> T:
     """A field of a JSON request.  Raises HttpError if it is missing or of another type."""
     value = document.get(key) if isinstance(document, dict) else None
     if not isinstance(value, kind):
@@ -106,7 +105,9 @@ def versions_in(call: Call) -> list[tuple[str, int]]:
     return [(name, int(version)) for name, version in files]
 
 
-async def each_entry(call: Call, entries: list[tuple[str, T]], change: Callable[[str, T], Awaitable[None]]) -> Document:
+async def each_entry[T](
+    call: Call, entries: list[tuple[str, T]], change: Callable[[str, T], Awaitable[None]]
+) -> Document:
     """Change several entries at once.  One that is refused stops no other, and is among the answer's ``failures``.
 
     The request itself fails if it has only one entry, or if the cluster is in trouble.
@@ -142,7 +143,7 @@ def _json(text: str | bytes) -> object:
     try:
         document = json.loads(text)
         json.dumps(document, ensure_ascii=False).encode()  # refuses lone surrogates
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise HttpError(400, "The request must be JSON in UTF-8.") from None
     return document
 
@@ -158,7 +159,7 @@ def endpoint(services: Services, request: Request) -> str:
     return f"{scheme}://{request.headers.get('host')}" if scheme else ""
 
 
-async def within(services: Services, seconds: float, work: Coroutine[Any, Any, T]) -> T:
+async def within[T](services: Services, seconds: float, work: Coroutine[Any, Any, T]) -> T:
     """Await the work for at most so many seconds.  People wait less long than programs.  Raises Unavailable."""
     try:
         return await deadline(Deferred.fromCoroutine(work), seconds, services.runtime.reactor)

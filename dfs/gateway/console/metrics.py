@@ -125,7 +125,7 @@ class Reporter:
             await monitor.report(report)
             if not stopping:
                 await within(self._services, SPACE_TIMEOUT, self._record_space(monitor))
-        except (DFSError, CancelledError):  # the counters go on, and the next report has them
+        except DFSError, CancelledError:  # the counters go on, and the next report has them
             self._wake()
 
     def _figures(self, stopping: bool) -> ReportGateway:

@@ -103,7 +103,7 @@ class Sessions:
 
         try:
             signer = await within(self._services, CLUSTER_TIMEOUT if known else 3 * CLUSTER_TIMEOUT, ask())
-        except (PermissionDenied, BadRequest):
+        except PermissionDenied, BadRequest:
             self._seen.pop((access_key, day), None)
             return None
         except DFSError:

@@ -91,7 +91,7 @@ class Metrics:
             digest = _decoded(signature)
             is_current = claims["iss"] == "prometheus" and claims["exp"] > self._services.runtime.wall_time()
             access_key = claims["sub"]
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             return False
         if not (is_current and isinstance(access_key, str) and access_key.isascii() and 0 < len(access_key) <= 128):
             return False

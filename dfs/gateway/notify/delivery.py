@@ -141,7 +141,7 @@ class Webhook:
         if self._connection.sock is not None:
             try:
                 return self._exchange(path, body)
-            except (ConnectionError, ssl.SSLEOFError):  # the receiver has closed the idle connection
+            except ConnectionError, ssl.SSLEOFError:  # the receiver has closed the idle connection
                 self.close()
         return self._exchange(path, body)
 
@@ -169,7 +169,7 @@ def _read_to_end(response: HTTPResponse) -> bool:
     """
     try:
         response.read(MAX_ANSWER)
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
     return response.isclosed() and not response.length
 
@@ -232,7 +232,7 @@ def _for_chats(fields: dict[str, str]) -> dict[str, Any]:
 def _failure(send: Callable[[], str]) -> str:
     try:
         return send()
-    except (TimeoutError, subprocess.TimeoutExpired):
+    except TimeoutError, subprocess.TimeoutExpired:
         return f"it did not answer within {DELIVERY_TIMEOUT:g} s"
     except (OSError, HTTPException, ValueError) as error:
         return getattr(error, "strerror", None) or f"{type(error).__name__}: {error}"
@@ -272,7 +272,7 @@ def _refusal_in_body(response: HTTPResponse) -> str:
         return ""
     try:
         body = response.read(longest + 1)
-    except (OSError, HTTPException):  # the status has decided
+    except OSError, HTTPException:  # the status has decided
         return ""
     return IGNORED_CALLS.get(body.strip(), "")
 

@@ -129,7 +129,7 @@ class Notifier:
         """Learn the targets and who sends, and then send what this gateway has to."""
         try:
             self._follow_leader(await within(self._services, POLL_TIMEOUT, self._poll_leader()))
-        except (DFSError, SettingError):  # no leader, which the health then shows
+        except DFSError, SettingError:  # no leader, which the health then shows
             self._follow_members(await self._poll_members())
         for target, outbox in self._outboxes.items():
             if target.name and outbox.test:
@@ -176,7 +176,7 @@ class Notifier:
         poll = self._poll(self._is_sender or bool(self._problems.reported()))
         try:
             client = await within(self._services, POLL_TIMEOUT, self._services.client())
-        except (DFSError, SettingError):  # no member has answered since the gateway started
+        except DFSError, SettingError:  # no member has answered since the gateway started
             return []
         return await client.monitor.poll_members(poll)
 

@@ -26,7 +26,7 @@ def _seconds(date: str | None) -> int | None:
     """Parse an HTTP date into seconds.  A date that cannot be read counts as absent, and gives None."""
     try:
         return mktime_tz(parsed) if date and (parsed := parsedate_tz(date)) else None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

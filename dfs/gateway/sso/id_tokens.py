@@ -76,7 +76,7 @@ def verified(token: str, provider: Provider, keys: Sequence[PublicKey]) -> Claim
             raise BadToken("the token is not valid yet", "check the clocks of the provider and the gateway") from None
         except jwt.InvalidTokenError as error:
             raise BadToken(f"the token is not valid: {error}") from None
-        except (jwt.PyJWTError, ValueError, TypeError, OverflowError):  # the key is malformed, or of another type
+        except jwt.PyJWTError, ValueError, TypeError, OverflowError:  # the key is malformed, or of another type
             continue
         if "events" in claims:
             raise BadToken("the token reports an event, such as a logout, and is no proof of identity")
@@ -99,7 +99,7 @@ def _unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]]:
     try:
         header = jwt.get_unverified_header(token)
         claims = jwt.decode(token, options={"verify_signature": False})
-    except (jwt.PyJWTError, ValueError, RecursionError):
+    except jwt.PyJWTError, ValueError, RecursionError:
         raise BadToken("the token is not a signed JSON Web Token", "send the provider's ID token") from None
     if header.get("alg") not in ALGORITHMS:
         raise BadToken(f"the token has the algorithm {header.get('alg')!r:.20}", "have the provider use RS256 or ES256")

@@ -279,7 +279,7 @@ def properties_of(store: IKeyValueStore, file: str | Former | int) -> Properties
     when = file.when if isinstance(file, Former) else None
     try:
         return history.get_file(store, GetFile(name_of(file), None, True, when)).properties
-    except (FileNotFound, HistoryGone):
+    except FileNotFound, HistoryGone:
         return None
 
 

@@ -123,13 +123,13 @@ class SessionGrants:
 
         match answer:
             case m.ExtentPage():
-                return m.ExtentPage(tuple(map(listed_extent, answer.extents, limits)))
+                return m.ExtentPage(tuple(map(listed_extent, answer.extents, limits, strict=False)))
             case m.ChunkPage():
                 return evolve(answer, chunks=granted(answer.chunks, request.file_id, next(limits)))
             case m.FilesOpened():
                 return evolve(answer, files=tuple(map(opened, answer.files)))
             case m.RangeOpened():
-                return evolve(answer, extents=tuple(map(located_extent, answer.extents, limits)))
+                return evolve(answer, extents=tuple(map(located_extent, answer.extents, limits, strict=False)))
             case m.SurveyPage():
                 files = (evolve(file, chunks=granted(file.chunks, file.info.file_id)) for file in answer.files)
                 return evolve(answer, files=tuple(files))

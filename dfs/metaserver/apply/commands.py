@@ -10,7 +10,7 @@ that was replaced already is answered with the one that replaced it), so nothing
 
 from __future__ import annotations
 
-from typing import Annotated, Any, TypeVar, cast
+from typing import Annotated, Any, cast
 
 from attrs import fields_dict, frozen
 
@@ -46,7 +46,6 @@ from dfs.protocol.values import (
 Command = object
 """An instance of a class in the table."""
 
-Made = TypeVar("Made")
 
 MAX_MOVES = 256  # of BeginCopies, RetireReplicas, TrimmedReplicas, ForgetReplicas
 
@@ -54,7 +53,7 @@ Nodes = Annotated[tuple[U32, ...], AtMost(MAX_REPLICATION)]
 ProposedNodes = Annotated[tuple[Nodes, ...], AtMost(MAX_PLACEMENTS)]  # for so many chunks
 
 
-def filled(cls: type[Made], *sources: object, **given: object) -> Made:
+def filled[Made](cls: type[Made], *sources: object, **given: object) -> Made:
     """Build an instance of ``cls`` from the ``given`` fields.  Each other field is copied from the first source with an
     attribute of its name.
     """

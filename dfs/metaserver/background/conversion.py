@@ -137,7 +137,7 @@ async def _find(leader: Leader) -> bool:
         await _together(leader, (_trace(leader, each) for each in moved))
         fresh = (_check_new(leader, each, each in moved) for each in dict.fromkeys(moved + new))
         await _together(leader, [*fresh, *(_check(leader, each) for each in converted)])
-    except (DFSError, RaftError):
+    except DFSError, RaftError:
         state.events_missed()
         raise
     return await _review(leader) or bool(state.moved or state.converted) or len(new) == FILES_PER_STEP

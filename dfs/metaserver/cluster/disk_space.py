@@ -224,7 +224,7 @@ class ClusterDiskSpace:
         try:
             self._answers[member] = found = await self._peers.ask(member, GetRoom(), RoomFound)
             self.disks[member] = found.disk
-        except (DFSError, CancelledError):
+        except DFSError, CancelledError:
             self._answers[member] = None
         finally:
             self._asking.discard(member)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredList
 from twisted.logger import Logger
@@ -18,8 +17,6 @@ _log = Logger()
 
 TIMEOUT = 2.0
 """Seconds for a connection, and for an answer."""
-
-Answer = TypeVar("Answer")
 
 
 class Peers:
@@ -57,7 +54,7 @@ class Peers:
         self._connections = None
         return connections.stop() if connections is not None else None
 
-    async def ask(self, member: str, request: object, answer: type[Answer]) -> Answer:
+    async def ask[Answer](self, member: str, request: object, answer: type[Answer]) -> Answer:
         """Send a request to a member, and return its answer.  Raises DFSError."""
         connections = self._connections  # stop() may come while this waits
         if connections is None or member not in self._addresses:
@@ -78,7 +75,7 @@ class Peers:
             raise InternalError(f"{member} answered with {type(found).__name__} instead of {answer.__name__}")
         return found
 
-    async def ask_all(self, request: object, answer: type[Answer]) -> dict[str, Answer]:
+    async def ask_all[Answer](self, request: object, answer: type[Answer]) -> dict[str, Answer]:
         """Send a request to all other members, and return their answers by name.  Members that are down or do not know
         the request are left out.
         """
@@ -87,7 +84,7 @@ class Peers:
         async def one(member: str) -> None:
             try:
                 found[member] = await self.ask(member, request, answer)
-            except (DFSError, CancelledError):
+            except DFSError, CancelledError:
                 return
 
         others = [member for member in self._addresses if member != self._node]

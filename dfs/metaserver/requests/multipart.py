@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import TypeVar
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
@@ -23,8 +22,6 @@ from dfs.protocol.messages.recipes import RECIPE_ROWS
 from dfs.protocol.messages.rights import GET
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import CHUNK_SIZE, FileId, NodeState
-
-Answer = TypeVar("Answer")
 
 
 class MultipartRequests:
@@ -87,7 +84,7 @@ class MultipartRequests:
         self._leading()
         return m.Recovered((await self._database.propose(request, Changed)).count > 0)
 
-    async def _propose(self, command: type[commands.Command], request: object, answer: type[Answer]) -> Answer:
+    async def _propose[Answer](self, command: type[commands.Command], request: object, answer: type[Answer]) -> Answer:
         """Propose the request as a command with the present wall time, unless the metadata members are short of
         space."""
         leader = self._leading()

@@ -235,7 +235,7 @@ class StatusRequests:
                     self._view = await self._services.database.read_stale(self._read_view)
                     self._as_of = applied
                     self._tables_read_at = now
-            except (RaftError, StoreError):
+            except RaftError, StoreError:
                 return  # starting or stopping: the last view counts
         self._read_at = self._services.seconds()
         self._services.identities.read(self._view.pins)

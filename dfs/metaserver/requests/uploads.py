@@ -11,7 +11,6 @@ all: their chunks travel as one stream and are synced together.  Batches spread 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -50,8 +49,6 @@ from dfs.protocol.values import (
     Label,
     label_name,
 )
-
-Placed = TypeVar("Placed", UploadGranted, Placements)
 
 
 def _must_keep_trash(leader: Leader, user: Principal) -> bool:
@@ -230,7 +227,7 @@ class UploadRequests:
         leader.check()
         return leader.attainable(policy) if policy is not None and policy.scheme == offered else None
 
-    async def _placed(
+    async def _placed[Placed: (UploadGranted, Placements)](
         self,
         leader: Leader,
         reservation: Reservation,
@@ -273,7 +270,7 @@ def _granted(leader: Leader, upload: m.CreateUpload | UploadRecord, granted: Upl
     return evolve(granted, lease_ms=leader.leases.lease_ms, placements=placements)
 
 
-def _signed(
+def _signed[Placed: (UploadGranted, Placements)](
     leader: Leader, file_id: int, upload: m.CreateUpload | UploadRecord, placed: Placed
 ) -> tuple[Placement, ...]:
     """Add grants to an upload's placements, valid for replicas that carry the file's label."""

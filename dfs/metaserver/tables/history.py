@@ -21,7 +21,7 @@ from dfs.metaserver.tables.paging import NO_LIMIT, PAGE_BYTES, PageBudget, TimeL
 from dfs.metaserver.tables.queries import AFTER_ALL, MAX_PAGE, ROW_BYTES, describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER, FileRecord, FolderRecord, Head, VersionRecord
-from dfs.metaserver.tables.table import Record, Table
+from dfs.metaserver.tables.table import Table
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DeleteMarker, FileNotFound, HistoryGone, NotReady
 from dfs.protocol.messages.folders import top_folder
@@ -34,11 +34,11 @@ SCAN_ROWS = 64  # former files of a name that one scan reads
 class Get(Protocol):
     """A function that reads one record of a table: Transaction.get, or what :func:`getter` returns."""
 
-    def __call__(self, table: Table[Record], *key: Any) -> Record | None: ...
+    def __call__[Record](self, table: Table[Record], *key: Any) -> Record | None: ...
 
 
 def getter(store: IKeyValueStore) -> Get:
-    def get(table: Table[Record], *key: Any) -> Record | None:
+    def get[Record](table: Table[Record], *key: Any) -> Record | None:
         return table.get(store, *key)
 
     return get

@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Iterable
 from heapq import heapify, heappop, heappush
 from operator import itemgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from dfs.codec.compile import Codec
 from dfs.kv.interfaces import Batch, IKeyValueStore, prefix_end
@@ -21,7 +21,6 @@ from dfs.kv.interfaces import Batch, IKeyValueStore, prefix_end
 GROUP_PREFIX_LENGTH = 9  # bytes of a key by which changed keys are kept together: a table's letter and a file id
 SCAN_KEYS = 64  # keys that a walk reads from the store at once
 _ABSENT: Any = object()
-Record = TypeVar("Record")
 
 
 class _Walk:
@@ -111,7 +110,7 @@ class Overlay:
         assert value is None or isinstance(value, bytes)
         return value
 
-    def read(self, key: bytes, codec: Codec[Record]) -> Record | None:
+    def read[Record](self, key: bytes, codec: Codec[Record]) -> Record | None:
         """The decoded record stored under a key, or None."""
         found: Any = self.changes.get(key, _ABSENT)
         if found is _ABSENT:
@@ -122,12 +121,12 @@ class Overlay:
         record: Record | None = found
         return record
 
-    def write(self, key: bytes, codec: Codec[Record], record: Record | None) -> None:
+    def write[Record](self, key: bytes, codec: Codec[Record], record: Record | None) -> None:
         """Set a record, or with None delete it."""
         self._codecs[key[0]] = codec
         self.put(key, record)
 
-    def add(self, key: bytes, codec: Codec[Record], record: Record) -> None:
+    def add[Record](self, key: bytes, codec: Codec[Record], record: Record) -> None:
         """Set a record under a key that the caller knows is not in the store.  This saves a read."""
         self.originals.setdefault(key, None)
         self._codecs[key[0]] = codec

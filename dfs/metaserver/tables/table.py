@@ -9,12 +9,10 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from dfs.codec.compile import Codec
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-
-Record = TypeVar("Record")
 
 MARK = b"\x01"
 """The value of a row whose key says everything."""
@@ -28,7 +26,7 @@ class _Plain:
     encode = decode = staticmethod(bytes)
 
 
-class Table(Generic[Record]):
+class Table[Record]:
     """A table in the key-value store: it encodes and parses its keys, and reads its records.
 
     :param letter: what all its keys begin with.

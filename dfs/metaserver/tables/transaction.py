@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from attrs import evolve
 
@@ -31,7 +31,7 @@ from dfs.metaserver.tables.records import (
     Standing,
     UnderReplicated,
 )
-from dfs.metaserver.tables.table import MARK, Record, Table
+from dfs.metaserver.tables.table import MARK, Table
 from dfs.protocol.levels import LEVEL, LEVEL_6
 from dfs.protocol.messages.audit import AuditedName
 from dfs.protocol.messages.folders import SCRATCH, HistorySettings, top_folder
@@ -42,7 +42,6 @@ from dfs.protocol.tally import Effect
 MAX_EVENTS = 10_000
 MAX_TIME_MS = 1 << 62  # of a time that others are added to
 _NO_SETTINGS = FolderRecord()
-Found = TypeVar("Found", covariant=True)
 
 
 @record
@@ -109,11 +108,11 @@ class FileMoved:
 Event = ShortChunk | SparePiece | FileMoved | FileStored | NodeChanged | UploadBegan | UploadCommitted | FileEnded
 
 
-class _Get(Protocol[Found]):
+class _Get[Found](Protocol):
     def __call__(self, *key: Any) -> Found | None: ...
 
 
-def _shorthands(table: Table[Record]) -> tuple[_Get[Record], Callable[..., None]]:
+def _shorthands[Record](table: Table[Record]) -> tuple[_Get[Record], Callable[..., None]]:
     """Build the pair of Transaction methods that get and put the records of one much-used table."""
     key = table.key
     codec = table.codec
@@ -206,7 +205,7 @@ class Transaction:
 
     # ---- any table
 
-    def get(self, table: Table[Record], *key: Any) -> Record | None:
+    def get[Record](self, table: Table[Record], *key: Any) -> Record | None:
         return self._overlay.read(table.key(*key), table.codec)
 
     def has(self, table: Table[Any], *key: Any) -> bool:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.protocol.rights.evaluation import Principal
 
-Found = TypeVar("Found")
 
-
-def within(store: IKeyValueStore, user: Principal, question: Callable[..., Found], *arguments: Any) -> Found:
+def within[Found](store: IKeyValueStore, user: Principal, question: Callable[..., Found], *arguments: Any) -> Found:
     """Run the query ``question`` on a view of the store that has only the names which the user may list.  So neither an
     entry nor a page's token reveals another name, and hidden names cost no time.
     """

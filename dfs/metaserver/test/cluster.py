@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
@@ -23,8 +23,6 @@ from dfs.simulation.world.host import SimulatedHost, World
 KEY = bytes(range(32))
 PORT = 7000
 SHA256 = b"\x5a" * 32
-
-Answer = TypeVar("Answer")
 
 
 class Meta:
@@ -243,7 +241,7 @@ class Cluster:
             connection.abort()
             raise
 
-    def done(self, request: object, answer: type[Answer], patience: float = 30.0) -> Answer:
+    def done[Answer](self, request: object, answer: type[Answer], patience: float = 30.0) -> Answer:
         """As a client does it: find the leader, and ask again until it is answered for good."""
         end = self.world.clock.now + patience
         while True:
@@ -252,7 +250,7 @@ class Cluster:
                     continue
                 try:
                     found = self.ask(meta, request)
-                except (NotLeader, Unavailable, Disconnected, DeadlinePassed):
+                except NotLeader, Unavailable, Disconnected, DeadlinePassed:
                     continue
                 assert isinstance(found, answer), found
                 return found
@@ -297,7 +295,7 @@ class Cluster:
             assert speaker.leader is not None
             try:
                 return self.world.run_until(speaker.leader.call(request, 5.0))
-            except (NotLeader, Unavailable, Disconnected, DeadlinePassed):
+            except NotLeader, Unavailable, Disconnected, DeadlinePassed:
                 self.world.run(0.1)
 
     def finish(self, granted: m.UploadGranted, count: int = 1) -> m.FileInfo:

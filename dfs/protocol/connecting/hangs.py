@@ -145,7 +145,7 @@ class HangDetector:
     async def _greet(self, server: Server) -> None:
         try:
             (await self._dial(*server)).close()
-        except (DeadlinePassed, Cancelled, CancelledError):
+        except DeadlinePassed, Cancelled, CancelledError:
             return
         except DFSError:  # a refusal, as of a server that is full or is stopping, is an answer too
             self._hanging.pop(server, None)

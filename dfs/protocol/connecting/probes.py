@@ -76,7 +76,7 @@ class Probes:
                 (await self._dial(address)).abort()
             else:
                 self._passed(address)
-        except (DFSError, CancelledError):  # small messages do not pass either
+        except DFSError, CancelledError:  # small messages do not pass either
             is_lost = False
         self._findings[address] = (self._clock.seconds(), is_lost)
 

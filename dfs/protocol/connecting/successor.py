@@ -75,7 +75,7 @@ class SuccessorSearch:
     async def _redirect_if_leader(self, address: str, late: Iterable[Deferred[object]]) -> None:
         try:
             answer = await self._ask(address, GetMembers(True), QUESTION_TIMEOUT)
-        except (DFSError, CancelledError):  # it does not lead, or is away too
+        except DFSError, CancelledError:  # it does not lead, or is away too
             return
         assert isinstance(answer, Members)
         for calling in late:

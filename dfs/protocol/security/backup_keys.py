@@ -166,7 +166,7 @@ class BackupKey:
             return SAVED_USERS.decode(cipher.decrypt_and_verify(sealed[_HEAD_END:-_TAG_LENGTH], sealed[-_TAG_LENGTH:]))
         except UnknownVersion:
             raise newer from None
-        except (Malformed, ValueError):
+        except Malformed, ValueError:
             hint = "take an earlier copy with --at, or leave the key out to restore only the files"
             raise BadRequest("the users in this backup are damaged, or someone has changed them", hint) from None
 

@@ -132,7 +132,7 @@ def read_key_file(disk: IDisk, path: str) -> bytes:
     try:
         key = bytes.fromhex(without_notes(text_of(text, has_notes=True)))
         Ring.decode(key)
-    except (ValueError, Forbidden):
+    except ValueError, Forbidden:
         hint = "copy the key file of a running node there, as UTF-8 and with mode 0600"
         raise Forbidden(f"{path} holds no cluster key", hint) from None
     return key

@@ -15,7 +15,7 @@ again; one with files but neither name is refused.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import frozen
 
@@ -38,8 +38,6 @@ from dfs.raft.storage.segment import NoSpace
 LOCK_NAME = "lock"
 FOUNDING_TERM = 1
 """The term of entry 1 on every founder."""
-
-_Result = TypeVar("_Result")
 
 
 @frozen
@@ -213,7 +211,7 @@ class LogStorage:
         self._incoming.close()
         self._lock.release()
 
-    def _guarded(self, function: Callable[..., _Result], *arguments: Any) -> _Result:
+    def _guarded[Result](self, function: Callable[..., Result], *arguments: Any) -> Result:
         """Call ``function``.  Any error other than NoSpace marks the storage as failed for good."""
         if self._failed is not None:
             raise StorageFailed(f"the storage has already failed: {self._failed}")

@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from attrs import evolve
 from twisted.internet.defer import Deferred
@@ -26,8 +25,6 @@ from dfs.serve.record import DiskRecord
 from dfs.serve.recovery import restore
 from dfs.serve.recovery.drafts import Base, Bases, Destination
 from dfs.serve.servers import Servers
-
-T = TypeVar("T")
 
 
 def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
@@ -152,7 +149,7 @@ async def make(
     return ""
 
 
-async def _unless_one_hangs(work: Deferred[T], disks: Sequence[Disk], runtime: Runtime) -> T:
+async def _unless_one_hangs[T](work: Deferred[T], disks: Sequence[Disk], runtime: Runtime) -> T:
     """Wait for ``work``, but give up as soon as one of the disks hangs.  Large tables take long, so there is no
     deadline.  Raises CommandFailed.
     """
@@ -210,7 +207,7 @@ async def is_unfinished(machine: Machine, disk: Disk, runtime: Runtime) -> bool 
     asking = disk.executor.run(restore.is_unfinished, _member_folder(machine, disk))
     try:
         answer: bool = await deadline(asking, HANGS_AFTER, runtime.reactor)
-    except (DiskError, DeadlineExceeded):  # its member will not start either, and say why
+    except DiskError, DeadlineExceeded:  # its member will not start either, and say why
         return None
     return answer if disk.is_present else None
 

@@ -148,7 +148,7 @@ def copy_member(
                 _copy_file(disk, scratch, target, path, is_stopping)
             go_on_alone(scratch, f"{target}/raft", name, b"")
             return
-        except (StorageCorrupt, NotFound):
+        except StorageCorrupt, NotFound:
             if not left or is_stopping():
                 raise
 

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import islice
-from typing import TypeVar
 
 from attrs import define
 
@@ -24,7 +23,6 @@ from dfs.raft.core.types import HardState, Role
 
 KEPT = 40_000
 """Entries that are remembered, at most."""
-V = TypeVar("V")
 LOOKED_AT = 1 << 20
 """Bytes of entries that are looked at together."""
 
@@ -135,7 +133,7 @@ class RaftCheck:
             forget_half(self._committed)
 
 
-def forget_half(table: dict[V, int]) -> None:
+def forget_half[V](table: dict[V, int]) -> None:
     """Drop the older half of a table."""
     for key in list(islice(table, len(table) // 2)):
         del table[key]

@@ -7,16 +7,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import TypeVar
 
 from dfs.codec.compile import Codec
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import records, schema
 
-Record = TypeVar("Record")
 
-
-def _table(store: IKeyValueStore, letter: bytes, codec: Codec[Record]) -> Iterator[tuple[int, Record]]:
+def _table[Record](store: IKeyValueStore, letter: bytes, codec: Codec[Record]) -> Iterator[tuple[int, Record]]:
     """Yield each record of a table, with the id that its key begins with."""
     start = letter
     while pairs := store.scan(start, prefix_end(letter), 1000):

@@ -14,7 +14,7 @@ member lies on that of the n-th chunk server.  It reports the same device, and a
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
@@ -44,8 +44,6 @@ from dfs.simulation.history.metadata import MetadataHistory, RecordedCaller, Rec
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import SimulatedHost, World
 from dfs.simulation.world.machine import SimulatedMachine
-
-T = TypeVar("T")
 
 PORT = 7000
 MEMBER_PORT = 6000
@@ -178,7 +176,7 @@ class ClusterClient:
             self._entered = True
         return self.files
 
-    def run(self, coroutine: Coroutine[Deferred[Any], Any, T]) -> Deferred[T]:
+    def run[T](self, coroutine: Coroutine[Deferred[Any], Any, T]) -> Deferred[T]:
         """Run a coroutine of this client; fails with HostDown when its machine goes down meanwhile."""
         outcome: Deferred[T] = Deferred()
         waiting = True
@@ -489,7 +487,7 @@ class SimulatedCluster:
         self.world.clock.callLater(seconds, done.callback, None)
         return done
 
-    def run(self, coroutine: Coroutine[Deferred[Any], Any, T], timeout: float = 300.0) -> T | None:
+    def run[T](self, coroutine: Coroutine[Deferred[Any], Any, T], timeout: float = 300.0) -> T | None:
         """Let time pass until a coroutine has ended; returns its result.  Raises TimedOut."""
         return self.world.run_until(Deferred.fromCoroutine(coroutine), timeout)
 

@@ -17,15 +17,14 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Hashable, Iterable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
-S = TypeVar("S", bound=Hashable)
 STEPS = 5_000_000
 """Steps after which a search is given up: a few seconds.  In one of a thousand runs a history took more than 300,000:
 thousands of operations on one name, of which hundreds had an unknown outcome."""
 
 
-class Interval(Protocol[S]):
+class Interval[S: Hashable](Protocol):
     """An operation with its beginning and end, as the linearizability checker needs it.
 
     ``began`` and ``ended`` are positions in one order of all beginnings and ends; ``ended`` None: its outcome is not
@@ -54,7 +53,7 @@ class Verdict(enum.Enum):
     UNDECIDED = "undecided"
 
 
-def explain(operations: Iterable[Interval[S]], initial: S, budget: int = STEPS) -> Verdict:
+def explain[S: Hashable](operations: Iterable[Interval[S]], initial: S, budget: int = STEPS) -> Verdict:
     """Search for an order of the operations that explains every outcome.  Gives up with UNDECIDED after ``budget``
     steps.
     """
@@ -79,7 +78,9 @@ def explain(operations: Iterable[Interval[S]], initial: S, budget: int = STEPS) 
     return Verdict.WRONG
 
 
-def choices(pending: Sequence[Interval[S]], eligible: Iterable[int], state: S) -> list[tuple[int, S, bool]]:
+def choices[S: Hashable](
+    pending: Sequence[Interval[S]], eligible: Iterable[int], state: S
+) -> list[tuple[int, S, bool]]:
     """Return the operations that are worth trying next, the best last.  Each is (position, state after it, whether its
     outcome is known).
     """
@@ -99,7 +100,7 @@ def choices(pending: Sequence[Interval[S]], eligible: Iterable[int], state: S) -
     return unknown + known
 
 
-def may_come_next(pending: Sequence[Interval[S]], prefix: int, mask: int) -> list[int]:
+def may_come_next[S: Hashable](pending: Sequence[Interval[S]], prefix: int, mask: int) -> list[int]:
     """Positions of the operations that may come next: no remaining operation ended before they began."""
     found: list[int] = []
     first_end: int | None = None

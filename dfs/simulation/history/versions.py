@@ -7,13 +7,12 @@ bytes, so stamp and bytes tell versions apart as their ids do, also where nobody
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from itertools import count
-from typing import Generic
 
 from attrs import define, frozen
 
-from dfs.simulation.history.linearizability import S, Verdict, explain
+from dfs.simulation.history.linearizability import Verdict, explain
 
 CHANGING = "changing"
 """Names that begin so are checked here, and by no other history."""
@@ -40,7 +39,7 @@ Effect = Callable[[State], State]
 
 
 @define(eq=False)
-class Change(Generic[S]):
+class Change[S: Hashable]:
     """An operation on a register, for the linearizability checker: where ``condition`` holds it has its ``effect``.  A
     read and a refusal have none.
     """
@@ -60,7 +59,7 @@ class Change(Generic[S]):
         return fits, self.effect(state) if fits and self.effect else state
 
 
-class VersionHistory(Generic[S]):
+class VersionHistory[S: Hashable]:
     """Records changes and reads of named registers, each of which begins as ``initial``, and checks their
     linearizability.
     """

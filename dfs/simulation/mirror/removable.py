@@ -251,7 +251,7 @@ class RemovableHunt:
             pluggings = self._socket.pluggings
             try:
                 await restore(self._restores.setup(self._files, self._disk), f"{MOUNT_POINT}/{name}", folder, key=key)
-            except (DFSError, CommandFailed):
+            except DFSError, CommandFailed:
                 if pluggings == self._socket.pluggings:
                     raise
 

@@ -157,7 +157,7 @@ class Restores:
         renames, pluggings = self._socket.renames, self._socket.pluggings
         try:
             result = await try_restore(self.setup(sites.copies, disk), MOUNT_POINT, self._key)
-        except (DFSError, CommandFailed):
+        except DFSError, CommandFailed:
             if pluggings == self._socket.pluggings:
                 raise
             return
@@ -177,7 +177,7 @@ class Restores:
             observer = _Failures()
             try:
                 result = await restore_all(self.setup(copies, disk, observer), MOUNT_POINT, self._key, at=when)
-            except (DFSError, CommandFailed):
+            except DFSError, CommandFailed:
                 if pluggings == self._socket.pluggings:
                     raise
             is_undisturbed = pluggings == self._socket.pluggings

@@ -13,14 +13,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from attrs import evolve
 
 from dfs.simulation.runs.run import Run
 from dfs.simulation.workload.plan import Result
-
-T = TypeVar("T")
 
 TRIES = 400
 """Runs that a shrinking may take."""
@@ -36,7 +33,7 @@ def kind_of(violation: str) -> str:
     return _CHANGING.sub("#", violation)[:KIND_LENGTH]
 
 
-def ddmin(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T]:
+def ddmin[T](items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T]:
     """Delta debugging: return a part of ``items`` for which ``fails`` holds, and of which no single item can be left
     out.  ``fails`` must hold for the whole.
     """

@@ -46,9 +46,7 @@ class _Worker:
     run: Run | None = None
 
 
-def run_in_order(
-    runs: Iterable[Run], jobs: int, write_trace: Say | None = None
-) -> Generator[tuple[Run, list[Result]], None, None]:
+def run_in_order(runs: Iterable[Run], jobs: int, write_trace: Say | None = None) -> Generator[tuple[Run, list[Result]]]:
     """Carry out runs and yield each with its results, in the given order.  With ``jobs`` below 2 they run in this
     process, which can write their traces too.  Raises WorkerFailed.
 

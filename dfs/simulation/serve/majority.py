@@ -35,7 +35,7 @@ def _members_on(drives: Iterable[Drive]) -> Iterator[_Member]:
         files = drive.image()  # opening a log may repair it
         try:
             end = log_end(files, f"{FOLDER}/raft")
-        except (RaftError, DiskError):
+        except RaftError, DiskError:
             continue  # a member that has only begun
         yield _Member(record.member, end, has_tables(files, FOLDER))
 

@@ -234,7 +234,7 @@ class Changes:
         try:
             if await file.read_range(offset, length) != seen.content[offset : offset + length]:
                 self._violated(f"a reader of {name!r} got other bytes than those that it opened")
-        except (FileGone, FileNotFound):
+        except FileGone, FileNotFound:
             if clock.now - began < grace and not self._faults.counts["full disk"]:
                 self._violated(f"a reader lost {name!r} {clock.now - began:.1f} s after it opened it")
             raise

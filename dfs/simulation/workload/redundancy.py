@@ -37,6 +37,6 @@ async def settle_scheme(client: ClusterClient) -> None:
 async def _set(client: ClusterClient, scheme: str, folder: str) -> bool:
     try:
         await client.run((await client.enter()).folders.set_redundancy(folder, scheme))
-    except (DFSError, HostDown):
+    except DFSError, HostDown:
         return False
     return True

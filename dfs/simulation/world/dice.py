@@ -5,9 +5,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from random import Random
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class Dice:
@@ -31,11 +28,11 @@ class Dice:
         """Return a random integer from 0 to ``count - 1``."""
         return min(count - 1, int(self._random.random() * count))
 
-    def pick(self, choices: Sequence[T]) -> T:
+    def pick[T](self, choices: Sequence[T]) -> T:
         """Return one of the choices at random."""
         return choices[self.below(len(choices))]
 
-    def weighted(self, choices: Sequence[tuple[T, float]]) -> T:
+    def weighted[T](self, choices: Sequence[tuple[T, float]]) -> T:
         """Return one of the choices at random, with a probability in proportion to its weight."""
         left = self._random.random() * sum(weight for _, weight in choices)
         for choice, weight in choices:
@@ -44,7 +41,7 @@ class Dice:
                 return choice
         return choices[-1][0]
 
-    def shuffled(self, things: Iterable[T]) -> list[T]:
+    def shuffled[T](self, things: Iterable[T]) -> list[T]:
         """Return the things as a list in a random order."""
         left = list(things)
         order = []

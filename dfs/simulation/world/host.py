@@ -16,7 +16,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
@@ -27,8 +27,6 @@ from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 from dfs.simulation.world.network import SimulatedNetwork
 from dfs.simulation.world.reactor import SimulatedReactor
 from dfs.simulation.world.threads import SimulatedThreads
-
-T = TypeVar("T")
 
 EPOCH = 1_700_000_000.0
 """Wall time when a world begins."""
@@ -232,7 +230,7 @@ class World:
         """Let so many seconds pass."""
         self.clock.advance(seconds)
 
-    def run_until(self, condition: Callable[[], Any] | Deferred[T], timeout: float = 60.0) -> T | None:
+    def run_until[T](self, condition: Callable[[], Any] | Deferred[T], timeout: float = 60.0) -> T | None:
         """Let time pass until a Deferred fires (its result is returned or raised) or a predicate is true.
 
         A predicate is asked after every call of every host.  Raises TimedOut after ``timeout`` virtual
@@ -250,7 +248,7 @@ class World:
             if not predicate():
                 raise TimedOut(f"not within {timeout:g} s; the last events: {self.last_lines[-10:]}")
 
-    def _run_until_fired(self, deferred: Deferred[T], timeout: float) -> T:
+    def _run_until_fired[T](self, deferred: Deferred[T], timeout: float) -> T:
         results: list[Any] = []
         deferred.addBoth(results.append)  # type: ignore[unused-awaitable]
         self._run_until_true(results.__len__, timeout)  # asked before every event: no frame of Python for it

@@ -7,7 +7,6 @@ the recording, since it keeps its bytes when it is renamed.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TypeAlias
 
 from attrs import frozen
 
@@ -80,9 +79,9 @@ class Mark:
     allowed: tuple[str, ...]
 
 
-Call: TypeAlias = MakeFile | MakeFolder | Write | Cut | Sync | Rename | Remove | SyncFolder | Mark
+type Call = MakeFile | MakeFolder | Write | Cut | Sync | Rename | Remove | SyncFolder | Mark
 
-Tree: TypeAlias = dict[str, bytes | None]
+type Tree = dict[str, bytes | None]
 """Every file with its bytes and every folder with None, by path."""
 
 

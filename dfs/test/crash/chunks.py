@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import frozen
 from twisted.internet.defer import Deferred
@@ -24,17 +24,15 @@ from dfs.test.crash.subjects import Mark, Opened, Refused, Wrong
 FILES = 4
 LENGTHS = (0, 100, 5000, PIECE + 7)
 
-_Result = TypeVar("_Result")
 
-
-def run(work: Coroutine[Any, Any, _Result]) -> _Result:
+def run[Result](work: Coroutine[Any, Any, Result]) -> Result:
     """The result of work whose threads are inline, or what it raised."""
     results: list[Any] = []
     done = Deferred.fromCoroutine(work).addBoth(results.append)
     assert done.called, "the work waits for something"
     if isinstance(results[0], Failure):
         results[0].raiseException()
-    result: _Result = results[0]
+    result: Result = results[0]
     return result
 
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from random import Random
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from dfs.disk.interfaces import IDisk
 
-Mark: TypeAlias = Callable[..., None]
+type Mark = Callable[..., None]
 """Called with every string that may be seen after a power cut from now on."""
 
 

@@ -15,7 +15,6 @@ are not modelled, and refused.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TypeAlias
 
 from attrs import define, field, frozen
 
@@ -38,7 +37,7 @@ from dfs.test.crash.calls import (
 FOLDER = 0
 """Stands for an inode where a name is a folder's."""
 
-Names: TypeAlias = dict[str, int]
+type Names = dict[str, int]
 
 
 @frozen

@@ -59,7 +59,7 @@ class DenialTests(RightsCase):
             result = request(user, scene)
             if result is not None:
                 self.do(result)
-        except (PermissionDenied, PermissionError):
+        except PermissionDenied, PermissionError:
             return True
         return False
 

@@ -76,7 +76,7 @@ class Traffic:
                 self.client.put_object(Bucket=self.BUCKET, Key=name, Body=content(name))
                 self.stored.append(name)
                 self.verify(draw.choice(self.stored))
-            except (BotoCoreError, ClientError):
+            except BotoCoreError, ClientError:
                 self.refused += 1
 
     def verify(self, name: str) -> None:

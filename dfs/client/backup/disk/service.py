@@ -12,7 +12,7 @@ from __future__ import annotations
 import errno
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import CancelledError
 
@@ -33,8 +33,6 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, OtherUsersFolder, ThreadsStopped
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
-
-T = TypeVar("T")
 
 LINGER = 2.0
 """Seconds after the last call at which the directory is let go."""
@@ -113,13 +111,13 @@ class DirectoryService(Service):
 
     # ---- the calls of a service
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: Any) -> T:
         self.now_ms = int(self._runtime.wall_time() * 1000)
         with self._calling():
             result: T = await self._executor.run(self._explained, function, *arguments)
         return result
 
-    async def request(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def request[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Run a function.  Only another writer is waited for: the mirror tries again by itself after other errors."""
         for _ in range(LOCK_PATIENCE):
             with suppress(InUse):
@@ -127,7 +125,7 @@ class DirectoryService(Service):
             await pause(self._reactor, 1.0)
         return await self.run(function, *arguments)
 
-    async def write(self, at: Mapping[str, str], function: Callable[[], T]) -> T:
+    async def write[T](self, at: Mapping[str, str], function: Callable[[], T]) -> T:
         """Stage a change, and commit it with all that were staged or expected meanwhile."""
         staged: list[tuple[Store, Batch]] = []
 
@@ -365,7 +363,7 @@ class DirectoryService(Service):
         with suppress(DiskError, OSError):  # the descriptors are closed all the same, and all that counts was synced
             self._holding.close()
 
-    def _explained(self, function: Callable[..., T], *arguments: Any) -> T:
+    def _explained[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a function, and turn an error of the disk into one that says what to do."""
         try:
             return function(*arguments)

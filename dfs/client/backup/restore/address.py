@@ -116,7 +116,7 @@ async def _load(present: Location, at: str | None) -> Copy:
 async def _find(top: Location, path: str, at: str | None, load: Load) -> Copy:
     try:
         return await load(top.below(under(path)))
-    except (FileNotFound, HistoryGone, BadRequest):  # the last: a file's name may be too long to have a state below it
+    except FileNotFound, HistoryGone, BadRequest:  # the last: a file's name may be too long to have a state below it
         with suppress(PermissionDenied, Forbidden):  # the keys reach no further up
             if copy := await _enclosing(top, path, load):
                 return await _narrowed(copy, at)

@@ -340,7 +340,7 @@ class _Restore:
     async def _try_bucket(self, folder: str) -> None:
         try:
             await self._bring_bucket(folder)
-        except (Unavailable, ClusterFull):
+        except Unavailable, ClusterFull:
             raise
         except DFSError as error:
             self._fail(title_of(folder), error)

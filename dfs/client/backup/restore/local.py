@@ -161,7 +161,7 @@ class _LocalRestore:
                 await self._run(out.sync)
             await self._run(restore_properties, disk, partial, properties)
             await self._run(disk.rename, partial, local)
-        except (DFSError, DiskError):
+        except DFSError, DiskError:
             with suppress(DiskError):  # the first error says more
                 await self._run(disk.unlink, partial)
             raise

@@ -160,7 +160,7 @@ class Repair:
                     message = f"it cannot be read, and the copy has another version: {error.message}"
                     raise ChunkUnreadable(message, f"to take that version, add --force. Or, {TRY_EARLIER}") from None
                 return await self._take_other_version(info, path, listed)
-        except (Unavailable, ClusterFull):
+        except Unavailable, ClusterFull:
             raise
         except DFSError as error:
             return self._ended(Ended(info.name, "", 0, False, error))

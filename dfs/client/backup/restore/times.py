@@ -110,7 +110,7 @@ async def _of_bucket(location: BucketLocation, thinning: Thinning) -> AsyncItera
         if thinning.wants(saved_ms):
             try:
                 state = await of_a_round(location.load(saved.version))
-            except (OtherKey, StateEncrypted):  # another backup has lain here
+            except OtherKey, StateEncrypted:  # another backup has lain here
                 continue
             if state and not state.ended_ms:
                 thinning.take(saved_ms)

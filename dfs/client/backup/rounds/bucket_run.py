@@ -128,7 +128,7 @@ class BucketRunner(Runner):
         try:
             state = await FolderLocation(self._setup, source, self._folder, self._folder).load()
             is_backup = state is not None and state.folder == ALL_BUCKETS
-        except (ChunkUnreadable, StateDamaged):  # it is only a file of that name
+        except ChunkUnreadable, StateDamaged:  # it is only a file of that name
             return
         except StateEncrypted as encrypted:
             is_backup = encrypted.is_top

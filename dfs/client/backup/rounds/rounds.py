@@ -361,7 +361,7 @@ class Round:
     async def _source_has_state(self) -> bool:
         try:
             await FolderLocation(self._setup, self._source, self._folder, self._folder).load()
-        except (ChunkUnreadable, StateDamaged):
+        except ChunkUnreadable, StateDamaged:
             return False
         except CommandFailed:  # it is encrypted, or of a newer dfs
             return True

@@ -400,7 +400,7 @@ class Runner:
             try:
                 state = await location.save(state)
                 self._announced = mirror.round, source
-            except (PreconditionFailed, Unavailable):
+            except PreconditionFailed, Unavailable:
                 raise
             except DFSError:
                 pass  # the target may be full, and only the round's deletes can free space

@@ -135,7 +135,7 @@ async def _test_folder(copy: _Copy, parts: list[_Part]) -> tuple[list[str], list
     folder = copy.mirror.folder
     try:
         state = await copy.location.load()
-    except (StateDamaged, OtherKey):
+    except StateDamaged, OtherKey:
         state = None
     if state is None or state.position < copy.mirror.position:  # a new target is like that until its round
         return [], [] if copy.has_work else [folder + STATE]

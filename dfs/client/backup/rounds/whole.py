@@ -199,7 +199,7 @@ class MirrorRunner(Runner):
             catalog = await self._with_users(client, evolve(catalog, target_run=target_run))
             state = await self._copy_buckets(client, location, page, state, catalog, is_saved=state is found)
             counts = await self._finish(client, whole, location, state, is_in_step, due)
-        except (CommandFailed, DFSError):
+        except CommandFailed, DFSError:
             with suppress(DFSError):  # a process that has lost the mirror may have saved older users
                 if (await client.mirrors.find(whole.name)).mirror.runner != self._number:
                     await client.mirrors.move(whole, self._number, MirrorStep.DOUBT)

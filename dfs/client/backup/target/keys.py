@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -25,8 +24,6 @@ from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.mirror_keys import MirrorKey
 from dfs.runtime.errors import CommandFailed, UsageError
 
-T = TypeVar("T")
-
 
 async def with_key_of(setup: Setup, client: BaseClient, name: str) -> Setup:
     """The setup with which the mirror ``name`` opens any target: with its key if it is encrypted.  Raises DFSError."""
@@ -38,7 +35,7 @@ async def _key_of(client: BaseClient, name: str) -> MirrorKey:
     return MirrorKey.decode((await client.mirrors.open_target(name)).secrets.encryption)
 
 
-async def load_with(
+async def load_with[T](
     location: Location,
     key: BackupKey | None,
     client: BaseClient | None,

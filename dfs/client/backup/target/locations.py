@@ -72,7 +72,7 @@ async def stored_entry(client: BaseClient, prefix: str, path: str) -> Entry | No
     """Look up a file, or return None.  This uses ``open``, because those calls are batched."""
     try:
         info = (await client.open(prefix + path)).info
-    except (FileNotFound, BadName):  # the second: no file can have so long a name
+    except FileNotFound, BadName:  # the second: no file can have so long a name
         return None
     return Entry(info.size, info=info)
 

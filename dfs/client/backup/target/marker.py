@@ -24,7 +24,7 @@ async def saved_marker(client: BaseClient, folder: str) -> dict[str, Any]:
         return {}
     try:
         info = await client.stat(folder)
-    except (FileNotFound, Forbidden):  # a policy may give the mirror's user only the files
+    except FileNotFound, Forbidden:  # a policy may give the mirror's user only the files
         return {}
     if not is_marker(info):  # it has bytes, so it is copied as a file
         return {}

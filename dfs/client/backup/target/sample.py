@@ -9,9 +9,6 @@ from __future__ import annotations
 import hashlib
 import heapq
 from collections.abc import Iterator
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 MAX_FILES = 100
 MAX_BYTES = 256 << 20
@@ -24,7 +21,7 @@ STRETCHES = 52
 MAX_STRETCH_FILES = 50_000
 
 
-class Sample(Generic[T]):
+class Sample[T]:
     """A sample of files, in which each file that is offered is as likely as any other.  Each gets a random rank, and
     the highest ranks stay.
 
@@ -54,7 +51,7 @@ class Sample(Generic[T]):
         return files
 
 
-class Stretch(Generic[T]):
+class Stretch[T]:
     """The next files in order, from a given one on.  Every file is offered, in the order of the keys.
 
     :param start: the key of the first file.

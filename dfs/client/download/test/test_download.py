@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
@@ -21,8 +21,6 @@ from dfs.disk.errors import DiskError, DiskFull, SyncFailed
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Cancelled, Disconnected, FileNotFound
 
-T = TypeVar("T")
-
 DATA = sample(5 * CHUNK + 3)
 OUT = "/out"
 
@@ -36,7 +34,7 @@ class Recorder:
         self.end = max(self.end, offset + sum(len(piece) for piece in pieces))
 
 
-async def collect(items: AsyncIterator[T]) -> list[T]:
+async def collect[T](items: AsyncIterator[T]) -> list[T]:
     return [item async for item in items]
 
 

@@ -5,7 +5,6 @@ one day, and for Signature Version 2 the cluster compares.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Iterable, Mapping
-from typing import TypeVar
 
 from attrs import evolve, field, frozen
 
@@ -26,7 +25,6 @@ from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id
 
-T = TypeVar("T")
 GUEST_KEY = access_key_id(ANONYMOUS)
 TOKEN = "x-amz-security-token"
 V2_FIELDS = ("awsaccesskeyid", "signature", "policy")
@@ -183,7 +181,7 @@ async def _check_v2(services: Services, access_key: str, texts: Iterable[bytes],
     raise S3Error("SignatureDoesNotMatch", message, StringToSign=tried[0])
 
 
-async def _of_known_key(asking: Awaitable[T]) -> T:
+async def _of_known_key[T](asking: Awaitable[T]) -> T:
     try:
         return await asking
     except PermissionDenied as error:

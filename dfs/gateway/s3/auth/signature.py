@@ -157,7 +157,7 @@ def read_date(date: str) -> tuple[float, str]:
     try:
         moment = datetime.fromisoformat(date) if date.endswith("Z") else parsedate_to_datetime(date)
         seconds = moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()  # -0000 is read as no zone
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise S3Error("AccessDenied", "a signed request needs an X-Amz-Date such as 20260131T120000Z") from None
     return seconds, moment_of(seconds)
 

@@ -15,7 +15,6 @@ from collections.abc import Callable, Container
 from functools import partial
 from itertools import filterfalse
 from operator import attrgetter
-from typing import TypeVar
 
 from dfs.metaserver.apply import commands, walks
 from dfs.metaserver.apply.answers import LEASE_MS
@@ -53,7 +52,6 @@ from dfs.protocol.messages import (
 from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.values import ANYTHING, NOTHING, PIECE, FileId, Generation, NodeNumber, Target, file_digest
 
-Done = TypeVar("Done")
 NO_MAC = bytes(32)
 STEADY = (Standing.ALIVE, Standing.MAINTENANCE)
 """A new replica at a node in these standings changes its counts, and is news to nobody."""
@@ -125,7 +123,7 @@ def _finish(state: Transaction, item: ChunkCommit | CodedCommit, wall_ms: int) -
     commit_file(state, commands.CommitFile(operation, item.file_id, holder.epoch, item.length, 1, digest, wall_ms))
 
 
-def _alone(state: Transaction, rule: Callable[[], Done]) -> tuple[Done | None, Refusal | None]:
+def _alone[Done](state: Transaction, rule: Callable[[], Done]) -> tuple[Done | None, Refusal | None]:
     """Apply one item of a batch, and roll it back if it fails.  Returns (result, refusal)."""
     state.begin(state.index)
     try:

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable
-from typing import TypeVar
 
 from attrs import frozen
-
-W = TypeVar("W", bound=Hashable)
 
 
 @frozen
@@ -20,7 +17,9 @@ class Explored:
     road: tuple[str, ...]
 
 
-def explore(start: W, steps: Callable[[W], Iterable[tuple[str, W]]], broken: Callable[[W], str]) -> Explored:
+def explore[W: Hashable](
+    start: W, steps: Callable[[W], Iterable[tuple[str, W]]], broken: Callable[[W], str]
+) -> Explored:
     """:param steps: every next state, each with what happened.
     :param broken: which promise a state breaks; "" for none.
     """
@@ -38,7 +37,7 @@ def explore(start: W, steps: Callable[[W], Iterable[tuple[str, W]]], broken: Cal
     return Explored(len(came_from), "", ())
 
 
-def _road(came_from: dict[W, tuple[W, str] | None], world: W) -> tuple[str, ...]:
+def _road[W: Hashable](came_from: dict[W, tuple[W, str] | None], world: W) -> tuple[str, ...]:
     road: list[str] = []
     while (step := came_from[world]) is not None:
         world, label = step
