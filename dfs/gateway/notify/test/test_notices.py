@@ -1,6 +1,6 @@
 """When a problem is told, and how it reaches a webhook or a command."""
 
-from itertools import chain, repeat
+from itertools import chain, cycle, repeat
 from pathlib import Path
 
 from attrs import evolve
@@ -277,7 +277,9 @@ class WebhookTests(SynchronousTestCase):
     def test_endless_answer(self):
         """The time to answer holds for the whole answer, and not for each piece."""
         self.patch(delivery, "DELIVERY_TIMEOUT", 0.2)
-        receiver = RawReceiver(self, {"/events": repeat(b"HTTP/1.1 100 Continue\r\n\r\n")})
+        # http.client takes 100 interim answers.  So each is long, and comes byte by byte.
+        interim = b"HTTP/1.1 100 Continue\r\n" + b"Padding: %s\r\n" % (b"x" * 60_000) * 10 + b"\r\n"
+        receiver = RawReceiver(self, {"/events": (bytes([byte]) for byte in cycle(interim))})
         self.assertEqual(self.webhook(receiver).post([{}]), Posted(0, "it did not answer within 0.2 s"))
 
     def test_redirects(self):
