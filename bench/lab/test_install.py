@@ -55,7 +55,7 @@ class Receiver(http.server.BaseHTTPRequestHandler):
 http.server.HTTPServer(("127.0.0.1", 8081), Receiver).serve_forever()
 """
 HERE = {
-    r"^sudo python3 -m venv .*": f"sudo ln -s {sys.prefix} /opt/dfs",
+    r"^sudo python3\.15 -m venv .*": f"sudo ln -s {sys.prefix} /opt/dfs",
     r"LABEL=(\S+) (\S+) ext4 noatime,nofail 0 2": (
         r"/srv/labels/\1 \2 none bind,nofail,x-systemd.requires=spin-up@\1.service"
     ),

@@ -13,7 +13,7 @@ from dfs.test.functional.served import ServeCase, is_running
 from dfs.test.pieces import ROOT
 
 BLOCK = re.compile(r"^```(sh|python)\n(.*?)^```", re.MULTILINE | re.DOTALL)
-INSTALL = 'python3 -m venv ~/dfs-env && . ~/dfs-env/bin/activate && pip install ".[s3]"\n'
+INSTALL = 'python3.15 -m venv ~/dfs-env && . ~/dfs-env/bin/activate && pip install ".[s3]"\n'
 """The README's first line.  `make test` has installed dfs already."""
 SIZE = re.compile(r"[\d.]+ (?:[KMGT]i)?B\b")
 
