@@ -24,6 +24,7 @@
     own_hosts.py       the advertised host of this machine, which its own programs reach by loopback
     listening.py       the endpoints on which servers listen
     tcp.py             the kernel's statistics of a TCP connection
+    tls.py             how the certificate of another HTTPS server is checked
 
     settings.py        reading settings from flags, environment and a file
     options.py         the table of settings

@@ -26,7 +26,6 @@ from dfs.cli.serve.invite import parse_invitation
 from dfs.client import logins
 from dfs.client.admin.invitations import invitation_line
 from dfs.client.admin.users import parse_policy
-from dfs.client.oidc.fetch import tls_context
 from dfs.client.test.test_logins import ANN, LINE
 from dfs.codec.text import read_line
 from dfs.disk.keys import DiskKeys, WrongKey
@@ -41,6 +40,7 @@ from dfs.protocol.security.ring import Ring
 from dfs.runtime.errors import SettingError
 from dfs.runtime.local_cluster import CLUSTER_FILE, read_cluster_file
 from dfs.runtime.options import REPLICATION
+from dfs.runtime.tls import https_context
 from dfs.test.marks import slow
 from dfs.test.pieces import ROOT
 
@@ -114,7 +114,7 @@ def policy(path: str) -> object:
 
 
 def trusted(path: str) -> int:
-    return tls_context(before(*SSO, "--ca-file", path).authority).cert_store_stats()["x509_ca"]
+    return https_context(before(*SSO, "--ca-file", path).authority).cert_store_stats()["x509_ca"]
 
 
 @cache

@@ -12,8 +12,9 @@ from urllib.parse import urlsplit
 from attrs import evolve
 
 from dfs.client.errors import BadName, BadRequest, Unavailable
-from dfs.client.oidc.fetch import fetch, tls_context
+from dfs.client.oidc.fetch import fetch
 from dfs.protocol.messages import Endpoints, Provider
+from dfs.runtime.tls import https_context
 
 WELL_KNOWN = "/.well-known/openid-configuration"
 _FIELDS = "jwks_uri", "authorization_endpoint", "token_endpoint", "userinfo_endpoint", "device_authorization_endpoint"
@@ -62,7 +63,7 @@ def discovered(provider: Provider) -> Provider:
 
 def _configuration(issuer: str, authority: str) -> dict[str, Any]:
     try:
-        tls_context(authority)
+        https_context(authority)
     except ssl.SSLError, TypeError:
         raise BadName("the authority is not a certificate", "give one in PEM") from None
     try:

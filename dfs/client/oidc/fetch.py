@@ -17,10 +17,13 @@ from attrs import frozen
 
 from dfs import __version__
 from dfs.client.errors import Unavailable
+from dfs.runtime.tls import https_context
 
 FETCH_TIMEOUT = 5.0  # seconds to connect, and as many for the whole answer
 MAX_ANSWER = 256 << 10
 ACCEPT = "application/json, application/jwk-set+json"  # Kubernetes gives its keys only as the second
+
+_context = lru_cache(16)(https_context)
 
 
 @frozen
@@ -54,7 +57,7 @@ def fetch(
     try:
         connection = HTTPConnection(parts.netloc, timeout=seconds)
         if parts.scheme == "https":
-            connection = HTTPSConnection(parts.netloc, timeout=seconds, context=tls_context(authority))
+            connection = HTTPSConnection(parts.netloc, timeout=seconds, context=_context(authority))
         with closing(connection):
             answer = _exchange(connection, parts.path + (parts.query and f"?{parts.query}"), body, sent, seconds)
     except TimeoutError:
@@ -67,12 +70,6 @@ def fetch(
     if len(answer.body) > MAX_ANSWER:
         raise Unavailable(f"{parts.netloc} answered with more than {MAX_ANSWER >> 10} KiB")
     return answer
-
-
-@lru_cache(16)
-def tls_context(authority: str) -> ssl.SSLContext:
-    """A TLS context that trusts the PEM ``authority``, or else the system's.  Raises ssl.SSLError."""
-    return ssl.create_default_context(cadata=authority or None)
 
 
 def _exchange(

@@ -25,6 +25,7 @@ from dfs import __version__
 from dfs.client.events.sender import Posted
 from dfs.gateway.notify.notices import Notice
 from dfs.protocol.messages import NotifyTarget
+from dfs.runtime.tls import https_context
 
 DELIVERY_TIMEOUT = 10.0
 MAX_ANSWER = 64 << 10  # bytes of an answer that are read to keep the connection
@@ -245,8 +246,10 @@ def _prepare(url: SplitResult) -> tuple[HTTPConnection, str, dict[str, str]]:
     if url.username is not None:
         credentials = f"{unquote(url.username)}:{unquote(url.password or '')}"
         headers["Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"
-    kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
-    return kind(url.netloc.rpartition("@")[2], timeout=DELIVERY_TIMEOUT), path, headers
+    host = url.netloc.rpartition("@")[2]
+    if url.scheme == "https":
+        return HTTPSConnection(host, timeout=DELIVERY_TIMEOUT, context=https_context()), path, headers
+    return HTTPConnection(host, timeout=DELIVERY_TIMEOUT), path, headers
 
 
 def _request(address: str, body: dict[str, Any] | None) -> str:
