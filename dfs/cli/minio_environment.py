@@ -10,6 +10,7 @@ import socket
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import BinaryIO
 
 from dfs.cli.errors import UsageError
 from dfs.cli.output import printable
@@ -97,6 +98,14 @@ def _read_env_file(path: str) -> dict[str, str] | None:
     return variables
 
 
+def _open_secret(name: str) -> BinaryIO:
+    """Open the Docker secret of this name, or else the file.  A secret that cannot be reached is no missing one."""
+    try:
+        return Path(SECRETS, name).open("rb")
+    except FileNotFoundError, NotADirectoryError:
+        return open(name, "rb")
+
+
 def read_key(variables: Mapping[str, str], name: str) -> tuple[str, str]:
     """Return the value of the variable ``name`` (USER or PASSWORD) or of its _FILE variant, and which of the two gave
     it.  Blocks; raises UsageError.
@@ -108,7 +117,7 @@ def read_key(variables: Mapping[str, str], name: str) -> tuple[str, str]:
     if not (given := variables.get(variable)):
         return plain, name
     try:
-        with (secret if (secret := Path(SECRETS, given)).exists() else Path(given)).open("rb") as file:
+        with _open_secret(given) as file:
             text = text_of(file.read(MAX_FILE)).strip()
     except OSError as error:
         if plain and isinstance(error, FileNotFoundError):

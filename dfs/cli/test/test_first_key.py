@@ -246,6 +246,13 @@ class MinioTests(SynchronousTestCase):
         self.assertEqual(with_minio(self.ROOT | files).keys, ("root", "from a file"))
         self.assertIn("USER_FILE", str(self.assertRaises(UsageError, with_minio, files)))
 
+    def test_secret_out_of_reach(self):
+        """A Docker secret that cannot be looked at does not yield to the plain variable, which may be a default."""
+        (loop := Path(self.mktemp())).symlink_to(loop.name)  # root would get past a mode
+        self.patch(minio, "SECRETS", str(loop))
+        error = self.assertRaises(UsageError, with_minio, self.ROOT | {f"{minio.PASSWORD}_FILE": "secret_key"})
+        self.assertIn("cannot read MINIO_ROOT_PASSWORD_FILE", str(error))
+
     def test_refusals(self):
         """Each names its variable."""
         for name, value in (
