@@ -77,16 +77,6 @@ class Parser(argparse.ArgumentParser):
             options.names = rest + after
         return options, []
 
-    def _match_arguments_partial(self, actions: Any, arg_strings_pattern: str) -> list[int]:
-        """Let an optional positional argument follow a flag, as in `quota set FOLDER --json SIZE`.  Python 3.13 does
-        this itself.
-        """
-        counts = super()._match_arguments_partial(actions, arg_strings_pattern)
-        if arg_strings_pattern[sum(counts) :].startswith("O"):
-            while counts and not counts[-1]:
-                counts.pop()
-        return counts
-
     def unknown(self, word: str) -> NoReturn:
         """Raise UsageError for an unknown flag or argument, with the flag that was probably meant."""
         if not word.startswith("-"):

@@ -16,13 +16,11 @@ looks at ``depth``.
 
 from __future__ import annotations
 
-import gc
 import sys
 import threading
 import time
 from collections.abc import Callable
 from queue import SimpleQueue
-from types import FrameType
 from typing import Any
 
 from twisted.internet.defer import Deferred, fail, gatherResults
@@ -100,7 +98,7 @@ class Workers:
             return None, 0.0
         thread = self._threads[0].ident
         assert thread is not None
-        frame = _frame_of(thread)
+        frame = sys._current_frames()[thread]
         if frame.f_code is Workers._work.__code__:  # its one frame lasts over all calls
             return None, 0.0
         return (frame, frame.f_lasti), time.clock_gettime(time.pthread_getcpuclockid(thread))
@@ -207,16 +205,3 @@ class PoolThreads:
 def owner_of(thread: threading.Thread) -> str:
     """The name of the server for which a thread works, or ""."""
     return getattr(thread, "owner", "")
-
-
-def _frame_of(thread: int) -> FrameType:
-    """The present stack frame of a thread, taken with the garbage collector off.  Python 3.11 may collect garbage while
-    it holds the lock of its list of threads, and can then wait for that lock for ever (CPython's gh-106883).
-    """
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        return sys._current_frames()[thread]
-    finally:
-        if was_enabled:
-            gc.enable()

@@ -473,7 +473,6 @@ class Bucket:
         """
         at = self.at(path, version)
 
-        # No tuple: a listing waits for this, and Python 3.11's anext() with a default takes one for several arguments.
         def read() -> Any:
             answer = self.service.client.get_object(**at)
             if answer.get("ContentLength", 0) > limit:

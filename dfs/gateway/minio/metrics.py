@@ -53,10 +53,6 @@ def _page(found: dict[str, int]) -> str:
     return "".join(f"# TYPE minio_cluster_{name} gauge\nminio_cluster_{name} {found[name]}\n" for name in found)
 
 
-def _decoded(part: str) -> bytes:
-    return urlsafe_b64decode(part + "==")
-
-
 class Metrics:
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -87,8 +83,8 @@ class Metrics:
         if scheme.lower() != "bearer" or len(token) > MAX_TOKEN:
             return False
         try:
-            claims = json.loads(_decoded(signed.partition(".")[2]))
-            digest = _decoded(signature)
+            claims = json.loads(urlsafe_b64decode(signed.partition(".")[2]))
+            digest = urlsafe_b64decode(signature)
             is_current = claims["iss"] == "prometheus" and claims["exp"] > self._services.runtime.wall_time()
             access_key = claims["sub"]
         except ValueError, TypeError, KeyError, RecursionError:

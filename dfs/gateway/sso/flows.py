@@ -189,4 +189,4 @@ def _challenge(verifier: str) -> dict[str, str]:
 
 
 def _base64(data: bytes) -> str:
-    return urlsafe_b64encode(data).decode().rstrip("=")
+    return urlsafe_b64encode(data, padded=False).decode()

@@ -12,7 +12,7 @@ from dfs.metaserver.apply.cluster import rebuild as rebuilding
 from dfs.metaserver.apply.files import files, uploads
 from dfs.metaserver.tables.quoting import quoted
 
-LATER = "\N{HANGUL SYLLABLE GA}\U0001fae8"  # the second came with Unicode 15: Python 3.11 does not know it
+LATER = "\N{HANGUL SYLLABLE GA}\U00040000"  # Unicode has not assigned the second yet
 
 
 class QuotingTests(SynchronousTestCase):
