@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from base64 import urlsafe_b64decode
+from base64 import b64decode
 
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Request, Response
@@ -53,6 +53,11 @@ def _page(found: dict[str, int]) -> str:
     return "".join(f"# TYPE minio_cluster_{name} gauge\nminio_cluster_{name} {found[name]}\n" for name in found)
 
 
+def _decoded(part: str) -> bytes:
+    """Decode a part of a JWT.  Raises ValueError for a foreign letter, of which urlsafe_b64decode would warn."""
+    return b64decode(part, b"-_", padded=False, ignorechars=b"")
+
+
 class Metrics:
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -83,8 +88,8 @@ class Metrics:
         if scheme.lower() != "bearer" or len(token) > MAX_TOKEN:
             return False
         try:
-            claims = json.loads(urlsafe_b64decode(signed.partition(".")[2]))
-            digest = urlsafe_b64decode(signature)
+            claims = json.loads(_decoded(signed.partition(".")[2]))
+            digest = _decoded(signature)
             is_current = claims["iss"] == "prometheus" and claims["exp"] > self._services.runtime.wall_time()
             access_key = claims["sub"]
         except ValueError, TypeError, KeyError, RecursionError:

@@ -123,6 +123,11 @@ class MetricsTests(GatewayCase):
         wrong = {"secret": "x" * 64}, {"exp": 1}, {"exp": "never"}, {"iss": "other"}, {"sub": "nobody"}, {"sub": "ü"}
         self.assertEqual({self.scrape(**each).status for each in wrong} | {self.ask("GET", PATH).status}, {403})
 
+    def test_malformed_token(self):
+        """It is refused, and puts no warning of Python into the log."""
+        self.assertEqual(self.ask("GET", PATH, b"", {"Authorization": "Bearer a.e30+.b/+"}).status, 403)
+        self.assertEqual(self.flushWarnings(), [])
+
     def test_lost_disk_and_leader(self):
         """The usual alerts see both."""
         next(iter(self.cluster.chunks.values())).kill()
