@@ -26,7 +26,7 @@ from dfs.test.functional.test_released import PREVIOUS_RELEASE, RELEASE_0_6_0, r
 APPLICATION = {"access_key_id": "APPKEY0123456789", "secret_access_key": "app-secret-0123456789"}
 ANNA = {"access_key_id": "anna", "secret_access_key": "anna-secret-0123456789"}
 CLEO = {"access_key_id": "cleo", "secret_access_key": "cleo-secret-0123456789"}
-EVENT_PORT = 9191  # of the target for bucket events that the disks of 119efbed name
+EVENT_PORT = 9191  # of the target for bucket events that the disks of 119efbed and later name
 FAR_SITE_CLAIM = 9192  # nothing listens there; the claim stands for the addresses that the disks of 0.7.0 name
 
 
@@ -416,6 +416,78 @@ class SeventhReleaseTests(DisksCase):
         (upload,) = s3.list_multipart_uploads(Bucket="scratch")["Uploads"]
         (part,) = s3.list_parts(Bucket="scratch", Key="open", UploadId=upload["UploadId"])["Parts"]
         self.assertEqual(part["Size"], 200_001)
+
+
+ATTRIBUTES_AND_ENDED_SESSIONS = """
+import sys, time
+from dfs.client import blocking
+from dfs.gateway.console.tokens import SCOPE, day_of
+from dfs.mount.xattrs import attributes_of
+with blocking.connect(sys.argv[1]) as fs:
+    print(attributes_of(fs.stat("data/noted").properties))
+    print(*map(hex, fs.users.token_key(sys.argv[2], day_of(time.time()), *SCOPE).ended))
+"""
+
+
+class EighthReleaseTests(DisksCase):
+    commit = "0.8.0"
+    log = "".join(f"line {number}\n" for number in range(1, 21))
+
+    def test_sqlite(self):
+        """Its edited and merged files have their bytes, and its rights, mirrors and targets keep their meaning."""
+        self.opens(self.unpack("sqlite-plain"))
+        self.dfs("fsck", "--deep")
+
+        found = self.python(ATTRIBUTES_AND_ENDED_SESSIONS, self.meta_addresses(), self.admin_keys()[0])
+        attributes, ended = found.splitlines()
+        self.assertEqual(attributes, repr({b"user.colour": b"\x00\xffblue"}))
+        self.assertEqual(ended, "0x123456789abcdef")
+
+        def wide_rules():
+            return [each["subject"] for each in self.status()["health"]["problems"] if each["kind"] == "wide-rule"]
+
+        self.assertEqual(self.until(wide_rules, "the problem of the rule without a star"), ["user ben"])
+
+        plain, usb = map(json.loads, self.dfs("mirror", "list", "--json").splitlines())
+        self.assertEqual((plain["shares_disk"], usb["shares_disk"]), (True, False))
+        self.assertNotIn("--no-encrypt", self.dfs("status"))
+
+    def test_encrypted_folder(self):
+        """A new cluster gets the files from the folder.  A renamed one is found under its former name too."""
+        unpack(self, self.commit, "sqlite-plain")
+        self.serve_new()
+        folder, key = os.path.join(self.folder, "c/usb"), ["--backup-key", "c/backup.key"]
+
+        self.dfs("mirror", "restore", folder, "--all", *key)
+        self.assertEqual(self.dfs("cat", "data/log", "data/new-name"), self.log + "one\n")
+        self.assertNotIn("old-name", self.dfs("ls", "data/"))
+        self.check_denial(self.gateway_url)
+
+        before_rename = "2027-01-08T10:35:45Z"
+        self.dfs("mirror", "restore", f"{folder}/data/old-name", "dfs:past", "--at", before_rename, *key)
+        self.assertEqual(self.dfs("cat", "past/old-name"), "one\n")
+
+    def check_files(self, content, middle):
+        self.assertTrue(self.dfs("cat", "scratch/edited") == content[:2_000_000] + "edited" + content[2_000_006:])
+        self.assertEqual(self.dfs("cat", "data/log"), self.log)
+        self.assertLess(len(self.document("stat", "data/log")["chunks"]), 20)
+
+    def check_s3(self, url):
+        self.check_denial(url)
+
+        key = f"later-{self.network}"  # no other test's cluster sends this name
+        with received_events(self) as names:
+            self.s3(url).put_object(Bucket="inbox", Key=key, Body=b"")
+            self.until(lambda: f"inbox/{key}" in names, "an event at the sealed target")
+
+        self.dfs("user", "why", "ANNAKEY012345678", "GetObject", "data/log")
+        self.dfs("user", "revoke", "anna", "--key", "anna")
+        self.assertNotIn("ANNAKEY012345678", self.dfs("user", "list"))  # anna made it with her main key
+
+    def check_denial(self, url):
+        """The Deny in the bucket's policy holds for a user who may otherwise delete."""
+        error = self.assertRaises(ClientError, self.s3(url, ANNA).delete_object, Bucket="data", Key="guarded/a")
+        self.assertEqual(error.response["Error"]["Code"], "AccessDenied")
 
 
 def contents(disks):
