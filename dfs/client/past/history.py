@@ -283,18 +283,16 @@ class History:
         """
         folder = "" if folder == "/" else folder
         info = await self._client.folders.info(folder)
-        default = info.default_history
-        if not folder and default is None:
-            raise BadRequest("this cluster has no default for history yet", "upgrade all its servers to 0.7.0")
+        default = info.default_history or HistorySettings()
 
         # Of a bucket that is gone nothing is recorded, unless it would inherit something otherwise.
         wanted = info.settings.history
         if keep is not None:
-            is_recorded = bool(folder) and default is not None and (info.exists or default.window_ms > 0)
+            is_recorded = bool(folder) and (info.exists or default.window_ms > 0)
             window_ms = milliseconds(keep)
             wanted = evolve(wanted, window_ms=window_ms, is_window_off=is_recorded and not window_ms)
         if schedules is not None:
-            is_recorded = bool(folder) and default is not None and (info.exists or bool(default.schedules))
+            is_recorded = bool(folder) and (info.exists or bool(default.schedules))
             wanted = evolve(wanted, schedules=tuple(schedules), are_schedules_off=is_recorded and not schedules)
         if feed is not None:
             wanted = evolve(wanted, feed=feed)
