@@ -1,10 +1,11 @@
 """A rolling upgrade of `dfs serve` under S3 traffic: python -m bench.upgrade OLDER.whl NEWER.whl
 
 Three machines with two disks each run the older wheel, each from a virtual environment and on a loopback address of its
-own.  On one after the other, pip upgrades dfs under the running servers, and later `dfs serve` is restarted.
+own.  One after the other takes the steps of doc/upgrades.md: `dfs serve` stops, a new environment with the newer wheel
+takes the place of the old one, and `dfs serve` starts again.  The newer wheel runs on this Python.
 
 Each machine has an S3 client that writes, reads and compares, and never retries.  It uses the next machine's gateway
-while its own restarts, as behind a load balancer that drains a server.  The exit code is 1 if a request fails, a byte
+while its own is away, as behind a load balancer that drains a server.  The exit code is 1 if a request fails, a byte
 differs, or `dfs status` does not tell the versions.
 """
 
@@ -15,7 +16,6 @@ import os
 import subprocess
 import sys
 import threading
-import venv
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
@@ -119,7 +119,6 @@ class Machine(ServeCluster):
         self.url = f"http://{self.address(number)}:{PORT}"
         self.dfs_program = [f"{self._venv}/bin/dfs"]
         self.environment = {"PATH": os.environ["PATH"], "HOME": self.folder}
-        venv.create(self._venv, symlinks=True)
 
     def until(self, condition: Callable[[], Any], what: str, patience: float = WAIT_TIMEOUT) -> Any:
         """Wait for a condition.  The timeout is longer than a test's, because the first start after pip compiles the
@@ -127,9 +126,15 @@ class Machine(ServeCluster):
         """
         return super().until(condition, what, patience)
 
-    def install(self, wheel: str) -> None:
+    def install(self, wheel: str, python: str) -> None:
+        """Make a new environment of this Python with the wheel, in place of the former one."""
+        subprocess.run([python, "-m", "venv", "--clear", "--without-pip", self._venv], check=True)
         pip = [sys.executable, "-m", "pip", "--python", self._venv]
-        subprocess.run([*pip, "install", "-qq", "--no-compile", "--upgrade", wheel], check=True)
+        subprocess.run([*pip, "install", "-qq", "--no-compile", f"{wheel}[s3]"], check=True)
+
+        interpreter = self.execute([f"{self._venv}/bin/python", "--version"]).stdout.decode().strip()
+        release = self.run_dfs("--version").stdout.decode().strip()
+        print(f"== {self.name} has {release} on {interpreter}", flush=True)
 
     def boot(self, *flags: str) -> None:
         self.serve(self._number, self.disks("a", "b"), *flags)
@@ -188,12 +193,11 @@ def upgrade(machines: list[Machine], wheel: str) -> None:
         try:
             for number, (machine, client) in enumerate(zip(machines, clients, strict=True), 1):
                 work_a_while(ROUNDS)
-                machine.install(wheel)
-                print(f"== {machine.name} has {machine.dfs('--version').strip()}", flush=True)
-                work_a_while(ROUNDS)
                 client.gateway = urls[number % len(urls)]
                 work_a_while(2)
                 machine.shut_down()
+                machine.install(wheel, sys.executable)
+                work_a_while(ROUNDS)
                 machine.boot()
                 client.gateway = machine.url
                 machine.until(machine.is_whole, "the whole cluster")
@@ -211,13 +215,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("older", type=os.path.abspath, help="the wheel of the previous release")
     parser.add_argument("newer", type=os.path.abspath, help="the wheel to upgrade to")
+    parser.add_argument(
+        "--older-python", default=sys.executable, metavar="PYTHON", help="runs the older wheel (default: this Python)"
+    )
     options = parser.parse_args()
     if version_of(options.older) == version_of(options.newer):
-        parser.error("both wheels have the same version, so pip would not upgrade; raise that of the newer one")
+        parser.error("the status cannot tell two wheels of the same version apart; raise that of the newer one")
     with Machine(1) as first, Machine(2) as second, Machine(3) as third:
         machines = [first, second, third]
         for machine in machines:
-            machine.install(options.older)
+            machine.install(options.older, options.older_python)
             machine.boot(*([] if machine is first else ["--join", first.document("invite")["invitation"]]))
         first.until(first.is_whole, "the whole cluster")
         upgrade(machines, options.newer)
