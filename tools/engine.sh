@@ -9,11 +9,12 @@
 #
 # Needs root, micromamba and `make setup-system` on Debian with cgroup v1, or exits 2. Downloads are kept in .build/engine.
 # The host is a set of namespaces (network, mounts, processes, cgroups) with no route out, and its own /run and /mnt. Builds get their
-# Debian packages and wheels from a folder that `fetch` filled through this machine's apt and pip. Its cgroups lie below the caller's.
+# Debian packages and wheels from a folder that `fetch` filled through this machine's apt and .venv's pip. Its cgroups lie below the caller's.
 set -eu
 SELF=$(realpath "$0")
 BUILD=${SELF%/*/*}/.build
 CACHE=$BUILD/engine
+PYTHON=${SELF%/*/*}/.venv/bin/python
 BRIDGE=172.17.0.1
 cannot() { echo "engine: $*" >&2; exit 2; }
 quietly() { "$@" >>"$CACHE/log" 2>&1 || { tail -5 "$CACHE/log" >&2; cannot "failed: $*"; }; }
@@ -35,14 +36,36 @@ programs() {  # unpacked, not installed, so that no service of the machine appea
 
 in_base() { unshare --mount sh -c 'mount --rbind /dev "$0/dev" && exec chroot "$0" "$@"' "$CACHE/base" "$@"; }
 
-base() {  # the small system of `make setup-system` with Debian's Python, in place of python:3.11-slim
-    [ -e "$CACHE/base.tar" ] && return
-    rm -rf "$CACHE/base"
+ask() { "$PYTHON" -c "import os, sys, sysconfig; print($1)"; }
+
+add_python() {  # put the interpreter of .venv into the base, at its own path, and make it the `python3` there
+    local program stdlib each
+    program=$(realpath "$PYTHON"); stdlib=$(ask 'sysconfig.get_path("stdlib")')
+    if [ "$(ask sys.base_prefix)" = /usr ]; then
+        quietly in_base env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "${program##*/}"-{venv,dev}
+    else
+        tar -c --dereference --absolute-names --exclude="$stdlib"/{site-packages,test} "$program" "$stdlib" "$(ask 'sysconfig.get_path("include")')" \
+            | quietly tar -xC "$CACHE/base"
+        for each in $(ldd "$program" "$stdlib"/lib-dynload/*.so | awk '$3 ~ /^\// {print $3}' | xargs realpath --no-symlinks | sort -u); do
+            [ -e "$CACHE/base$each" ] || install -D "$each" "$CACHE/base$each"
+        done
+        chmod 755 "$CACHE/base/root"  # it may lie there, and dfs does not run as root
+    fi
+    ln -sf "$program" "$CACHE/base/usr/local/bin/python3"
+}
+
+base_id() { { ask 'os.path.realpath(sys.executable), sys.version'; cat "$BUILD/system/var/lib/dpkg/status"; declare -f add_python base; } | cksum | cut -d' ' -f1; }
+
+base() {  # the small system of `make setup-system` with the interpreter of .venv, in place of the Dockerfile's base image
+    local archive=$CACHE/base-$(base_id).tar
+    [ -e "$archive" ] && return
+    rm -rf "$CACHE"/{base,base*.tar,over,served,packages-*.done}  # they were made for another base
     quietly cp -a "$BUILD/system" "$CACHE/base"
     cp /etc/hosts /etc/resolv.conf "$CACHE/base/etc/"
     echo force-unsafe-io >"$CACHE/base/etc/dpkg/dpkg.cfg.d/quick"
     quietly in_base apt-get update
-    quietly in_base env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends python3-venv python3-dev ca-certificates netbase tzdata
+    quietly in_base env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ca-certificates netbase tzdata
+    add_python
     quietly in_base apt-get clean
     local over=$CACHE/over
     mkdir -p "$over/etc/apt/apt.conf.d"
@@ -52,12 +75,12 @@ base() {  # the small system of `make setup-system` with Debian's Python, in pla
     tar -C "$CACHE/base" -cf "$CACHE/base.part" --exclude=./dev/* --exclude=./etc/{hosts,resolv.conf,apt/sources.list} \
         --exclude='./var/lib/apt/lists/*_*' --exclude='./var/cache/apt/*.bin' --exclude=./usr/share/{doc,man,locale,info}/* .
     tar -C "$over" -rf "$CACHE/base.part" ./etc/pip.conf ./etc/apt/sources.list ./etc/apt/apt.conf.d/clean
-    mv "$CACHE/base.part" "$CACHE/base.tar"
+    mv "$CACHE/base.part" "$archive"
 }
 
 packages() {  # what the Dockerfile of a checkout asks apt and pip for
     local wanted debs wheels
-    wanted=$(python3 - "$1" <<'PY'
+    wanted=$("$PYTHON" - "$1" <<'PY'
 import re, sys, tomllib
 text = open(f"{sys.argv[1]}/Dockerfile").read().replace("\\\n", " ")
 project = tomllib.load(open(f"{sys.argv[1]}/pyproject.toml", "rb"))
@@ -76,13 +99,13 @@ PY
     find "$CACHE/base/var/cache/apt/archives" -name '*.deb' | while read -r each; do cp "$each" "$CACHE/served/debs/$(basename "$each" | tr -d %)"; done
     (cd "$CACHE/served/debs" && dpkg-scanpackages -m . >Packages 2>/dev/null)
     echo "$wheels" >"$CACHE/requirements"
-    quietly python3 -m pip download -d "$CACHE/served/wheels" -r "$CACHE/requirements"
+    quietly "$PYTHON" -m pip download -d "$CACHE/served/wheels" -r "$CACHE/requirements"
     touch "$mark"
 }
 
 fetch() {
     [ -d /sys/fs/cgroup/memory ] || cannot "written for cgroup v1; on a machine with v2, use its own Docker"
-    [ -d "$BUILD/system" ] || cannot "run \`make setup-system\` first"
+    [ -d "$BUILD/system" ] && [ -x "$PYTHON" ] || cannot "run \`make setup-system\` first"
     mkdir -p "$CACHE"
     (flock 9; programs; base; [ -z "${1:-}" ] || packages "$1") 9>"$CACHE/lock"
 }
@@ -112,7 +135,7 @@ host() {  # process 1 of the host
     echo "127.0.0.1 localhost engine" >/run/hosts; mount --bind /run/hosts /etc/hosts
     mount --make-rshared /
     ip link add docker0 type bridge; ip address add $BRIDGE/16 dev docker0; ip link set docker0 up
-    python3 -m http.server --bind $BRIDGE --directory "$CACHE/served" 8099 >/dev/null 2>&1 &
+    "$PYTHON" -m http.server --bind $BRIDGE --directory "$CACHE/served" 8099 >/dev/null 2>&1 &
     echo "{\"deprecated-key-path\": \"$dir/key.json\", \"features\": {\"buildkit\": true}}" >"$dir/daemon.json"
     PATH=$CACHE/bin:$PATH dockerd --config-file "$dir/daemon.json" --data-root "$dir/data" --dns $BRIDGE &
     exec tini -- sleep infinity
@@ -142,7 +165,7 @@ stop() {
 }
 
 start() {
-    local dir=$1 checkout=$2 each name
+    local dir=$1 checkout=$2 each name id
     unshare --net --mount --pid --fork true || cannot "no namespaces"
     fetch "$checkout"
     first_process "$dir" >/dev/null && return
@@ -160,10 +183,10 @@ start() {
     ) </dev/null >"$dir/log" 2>&1 &
     for _ in $(seq 120); do sleep 0.5; (run "$dir" docker version) >/dev/null 2>&1 && break; done
     (run "$dir" docker version) >/dev/null 2>&1 || { tail -5 "$dir/log" >&2; stop "$dir"; cannot "it did not start"; }
-    (run "$dir" docker image inspect stand-in) >/dev/null 2>&1 || (run "$dir" docker import \
-        -c 'ENV PATH=/usr/local/bin:/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8' -c 'CMD ["python3"]' "$CACHE/base.tar" stand-in) >/dev/null
-    name=$([ -z "$checkout" ] || sed -n 's/^ARG BASE=//p' "$checkout/Dockerfile")
-    (run "$dir" docker tag stand-in "${name:-python:3.11-slim-bookworm}")
+    id=$(base_id)  # DIR may have the image of an earlier base
+    (run "$dir" docker image inspect "stand-in:$id") >/dev/null 2>&1 || (run "$dir" docker import \
+        -c 'ENV PATH=/usr/local/bin:/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8' -c 'CMD ["python3"]' "$CACHE/base-$id.tar" "stand-in:$id") >/dev/null
+    for name in stand-in $(sed -n 's/^ARG BASE=//p' "${checkout:-${SELF%/*/*}}/Dockerfile"); do (run "$dir" docker tag "stand-in:$id" "$name"); done
 }
 
 [ "$(id -u)" = 0 ] || cannot "needs root"

@@ -67,7 +67,11 @@ PACKAGES = {
     "zsh": "zsh",
 }
 """Debian's packages, by a program that they bring."""
-SYSTEM_PACKAGES = {"systemctl": "systemd", "python3": "python3", "sudo": "sudo"}
+SYSTEM_PYTHON = f"python3.{sys.version_info.minor}" if sys.base_prefix == "/usr" else "python3"
+"""The interpreter of .venv, if it is Debian's.  Any other is mounted or copied into the small system, and finds there
+the libraries that Debian's own Python brings.
+"""
+SYSTEM_PACKAGES = {"systemctl": "systemd", SYSTEM_PYTHON: SYSTEM_PYTHON, "sudo": "sudo"}
 """Those of the small system."""
 SAMBA_SERVICES = ("smbd", "nmbd", "samba-ad-dc")
 
