@@ -18,6 +18,5 @@ Beside them::
     stream         the bytes of a snapshot
     state_hash     a running hash of all records
     warming        reads a cold store into the kernel's cache in one sweep
-    binding        finds the Python module of Berkeley DB
     page_check     pages that escape Berkeley DB's checksums
 """

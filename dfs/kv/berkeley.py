@@ -50,6 +50,7 @@ from itertools import islice
 from struct import Struct
 from typing import Any
 
+from berkeleydb import db as bdb
 from crc32c import crc32c
 from twisted.logger import Logger
 from zope.interface import implementer
@@ -58,7 +59,7 @@ from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.preallocation import preallocate, take_back
 from dfs.disk.watermarks import LOG_WATERMARK, watermarks_of
-from dfs.kv import binding, page_check
+from dfs.kv import page_check
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import KEYS_END, Batch, IKeyValueStore
@@ -68,8 +69,7 @@ from dfs.kv.sync_checker import SyncChecker
 
 _log = Logger()
 
-bdb = binding.load()
-CHECKS_PAGES = page_check.install(bdb.__name__.partition(".")[0])
+CHECKS_PAGES = page_check.install()
 
 LOG_FILE = 16 << 20  # shorter on a small disk
 SPARE = "spare."

@@ -67,6 +67,6 @@ def open_engine(engine: str, disk: IDisk, folder: str, cache: int = CACHE) -> IK
         from dfs.kv.berkeley import BerkeleyStore
     except ImportError as error:
         raise WrongStore(
-            f"{folder}: needs berkeleydb, which is not installed here; run: pip install 'dfs-twisted[berkeleydb]'"
+            f"{folder}: needs berkeleydb, which is not installed; install it as `dfs manual serve berkeley-db` says"
         ) from error
     return BerkeleyStore(disk, folder, cache)

@@ -58,13 +58,11 @@ def _read(descriptor: int, buffer: int, length: int, offset: int) -> int:
     return PAGE
 
 
-def install(package: str) -> bool:
+def install() -> bool:
+    """Install the page check in libdb, for the whole process.  Returns whether this build of libdb allows it.
+    ``berkeleydb`` must be loaded.
     """
-    Install the page check in libdb, for the whole process.  Returns whether this build of libdb allows it.
-
-    :param package: the name of the binding, which is loaded.
-    """
-    modules = [module for name, module in list(sys.modules.items()) if name.startswith(f"{package}.")]
+    modules = [module for name, module in list(sys.modules.items()) if name.startswith("berkeleydb.")]
     paths = (getattr(module, "__file__", None) for module in modules)
     for path in (path for path in paths if path and path.endswith(".so")):
         if replace := getattr(ctypes.CDLL(path), "db_env_set_func_pread", None):
