@@ -158,7 +158,7 @@ OTHER_COMMANDS = {
     "anonymous": "`dfs public`",
     "ilm": "`dfs expire`",
     "heal": "`dfs status`, which shows the healing, or `dfs fsck`",
-    "upgrade": "`pip install --upgrade` of the new release, and a restart of `dfs serve`",
+    "upgrade": "`dfs manual upgrades`",
     "balancer": "`dfs rebalance`",
 }
 """Commands of other tools, and what to type here."""

@@ -159,7 +159,7 @@ def _why_dfs_fails(user: pwd.struct_passwd) -> str:
 
 def check_access(user: pwd.struct_passwd, paths: Iterable[str]) -> None:
     if reason := _why_dfs_fails(user):
-        hint = "install dfs where all users can read it, such as /opt/dfs"
+        hint = f"install both dfs and its Python, now in {sys.base_prefix}, where all users can read them, as in /opt"
         raise CommandFailed(f"the user {user.pw_name} cannot run dfs from {sys.prefix}: {reason}", hint)
     for above in {os.path.dirname(os.path.realpath(path)) for path in paths}:
         if os.path.isdir(above) and not may(user, ["test", "-x", above]):

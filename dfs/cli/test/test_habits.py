@@ -84,7 +84,7 @@ ANSWERED = (
     ("trash", "one of: list, restore"),
     ("mb photos", "`dfs mkdir BUCKET`"),
     ("heal", "`dfs fsck`"),
-    ("upgrade", "`pip install --upgrade`"),
+    ("upgrade", "`dfs manual upgrades`"),
     ("notify --off", "`dfs notify remove TARGET`"),
     ("mirror add away --off", "`dfs mirror remove NAME`"),
     ("-v", "--version"),

@@ -1,6 +1,7 @@
 """What `dfs serve --install` judges without systemd.  bench/lab/test_install.py runs it under a real one."""
 
 import os
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -101,11 +102,12 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(link.read_text(), "another")
 
     def test_user_that_cannot_run_dfs(self):
-        """The refusal has Python's own reason."""
+        """The refusal has Python's own reason, and names the interpreter, which may lie in a home folder."""
         failed = SimpleNamespace(returncode=1, stderr="Traceback\nModuleNotFoundError: No module named 'dfs'\n")
         self.patch(accounts, "_run_as", lambda *_: failed)
         error = self.assertRaises(CommandFailed, accounts.check_access, SimpleNamespace(pw_name="dfs"), [])
         self.assertRegex(error.message, "^the user dfs cannot run dfs from .*: No module named 'dfs'$")
+        self.assertIn(f"its Python, now in {sys.base_prefix},", error.hint)
 
     def test_link_without_sudo(self):
         """Root gets the link too, because a container of Proxmox has no other user."""
