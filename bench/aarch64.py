@@ -1,10 +1,10 @@
 """The README's start on an emulated 64-bit ARM processor: python -m bench.aarch64 WHEEL
 
-Debian's Python for arm64 runs under Debian's qemu-user.  It gets the wheel, with the dependencies for aarch64, and
-serves four disks.  Files are stored and read, also with two of the disks missing, which tries the erasure code.
+conda-forge's Python for aarch64 runs under Debian's qemu-user.  It gets the wheel, with the dependencies for aarch64,
+and serves four disks.  Files are stored and read, also with two of the disks missing, which tries the erasure code.
 
-It needs Debian's apt, and Linux 6.7 or newer, where a user namespace can have its own binfmt_misc.  Nothing is
-installed on the machine.  The kernel and its page size remain the host's, and nothing here tells of speed.
+It needs Debian's apt, micromamba, and Linux 6.7 or newer, where a user namespace can have its own binfmt_misc.  Nothing
+is installed on the machine.  The kernel and its page size remain the host's, and nothing here tells of speed.
 """
 
 from __future__ import annotations
@@ -24,6 +24,9 @@ from dfs.test.pieces import ROOT
 DOWNLOADS = ROOT / ".build" / "aarch64"
 SYSTEM = DOWNLOADS / "system"
 QEMU = DOWNLOADS / "qemu"
+VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
+PYTHON = DOWNLOADS / f"python{VERSION}" / "bin" / "python"
+"""It has the version of the host's Python, which writes its byte code."""
 ELF_MAGIC = r"\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00"
 ELF_MASK = r"\xff\xff\xff\xff\xff\xff\xff\x00\xff\xff\xff\xff\xff\xff\xff\xff\xfe\xff\xff\xff"
 """With the magic, it matches the header of a program for aarch64.  Both are those of qemu-binfmt-conf.sh."""
@@ -73,6 +76,12 @@ def unpack(folder: Path, architecture: str, *packages: str) -> None:
             (unpacked / name).rename(folder / name)
 
 
+def fetch_python() -> None:
+    if not PYTHON.exists():
+        create = ["micromamba", "create", "-qy", "--no-pyc", "--platform=linux-aarch64", "-p", str(PYTHON.parents[1])]
+        subprocess.run([*create, "--override-channels", "-c", "conda-forge", f"python={VERSION}"], check=True)
+
+
 def emulate() -> None:
     """Let qemu run every program for aarch64 that is started in this namespace."""
     subprocess.run(["mount", "-t", "binfmt_misc", "none", "/proc/sys/fs/binfmt_misc"], check=True)
@@ -84,7 +93,7 @@ def emulate() -> None:
 def install(wheel: str, venv: str) -> None:
     """Make an environment of the emulated Python, and install the wheel in it."""
     python = f"{venv}/bin/python"
-    subprocess.run([SYSTEM / "usr/bin/python3", "-m", "venv", "--without-pip", venv], check=True)
+    subprocess.run([PYTHON, "-m", "venv", "--without-pip", venv], check=True)
     pip = [sys.executable, "-m", "pip", "--python", python]
     subprocess.run([*pip, "install", "-qq", "--no-compile", "--only-binary=:all:", wheel], check=True)
     # Byte code is the same for every processor, and the host's Python writes it much sooner.
@@ -130,7 +139,8 @@ def main() -> None:
     if not options.in_namespace:
         host = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
         unpack(QEMU, host, "qemu-user-static")
-        unpack(SYSTEM, "arm64", "python3", "libstdc++6")
+        unpack(SYSTEM, "arm64", "libstdc++6")
+        fetch_python()
         again = [sys.executable, "-m", "bench.aarch64", IN_NAMESPACE, options.wheel]
         os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--mount", *again])
 
