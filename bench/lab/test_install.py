@@ -55,7 +55,8 @@ class Receiver(http.server.BaseHTTPRequestHandler):
 http.server.HTTPServer(("127.0.0.1", 8081), Receiver).serve_forever()
 """
 HERE = {
-    r"^sudo python3\.15 -m venv .*": f"sudo ln -s {sys.prefix} /opt/dfs",
+    r"^sudo python3\.15 -m venv .*": f"sudo ln -sT {sys.prefix} /opt/dfs",
+    r"^sudo /opt/dfs/bin/pip install .*": "",
     r"LABEL=(\S+) (\S+) ext4 noatime,nofail 0 2": (
         r"/srv/labels/\1 \2 none bind,nofail,x-systemd.requires=spin-up@\1.service"
     ),
@@ -237,6 +238,7 @@ class InstallTests(RealClusterCase):
         self.start()
         self.reboot()
         self.check_start(disks=3)
+        self.upgrade()
 
         self.edit_by_hand()
         self.start_other_services()
@@ -419,6 +421,15 @@ class InstallTests(RealClusterCase):
         return self.inside(*OFFSITE, "stat", f"backup/{self.files[-1]}", code=None).returncode == 0
 
     # ---- the other pages
+
+    def upgrade(self) -> None:
+        """An upgrade that is given up at pip leaves the service as it was.  The next one goes through."""
+        forward, back = commands("upgrades", "From the previous release")
+        self.type(forward.partition("sudo /opt/dfs/bin/pip")[0] + back)
+        self.until(lambda: "Files have" in self.journal(), "the start")
+        self.check_start(disks=3)
+        self.assertIn("keeps all its settings", self.type(forward).stdout)
+        self.check_start(disks=3)
 
     def follow_recipes(self) -> None:
         """Add the settings and flags that the manual advises, and see that each has its effect."""
