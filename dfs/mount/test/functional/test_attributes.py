@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from dfs.mount.test.functional.mounts import MountCase
+from dfs.mount.test.functional.system_calls import copy_file_range
 
 MIB = 1 << 20
 OF_A_MAC = {
@@ -85,7 +86,8 @@ class DriveTests(MountCase):
         path = self.a / "docs/program"
         path.write_bytes(b"x")
         unprivileged = ["setpriv", "--bounding-set=-fsetid"] if os.getuid() == 0 else []
-        copy = f"{sys.executable} -c 'import os; os.copy_file_range(0, 1, {MIB})' <{self.a}/docs/by-cp 1<>$0"
+        script = f"from {copy_file_range.__module__} import copy_file_range; copy_file_range(0, 1, {MIB})"
+        copy = f"{sys.executable} -c '{script}' <{self.a}/docs/by-cp 1<>$0"
         for change in "echo >>$0", "echo 1<>$0", ": >$0", "truncate -s 5 $0", "chown $(id -u) $0", copy:
             path.chmod(0o6755)
             subprocess.run([*unprivileged, "sh", "-c", change, path], check=True)
@@ -103,7 +105,7 @@ class DriveTests(MountCase):
             two.write(bytes(MIB))
             self.refused(errno.EDQUOT, two.write, b"x")
         with (office / "one").open("rb") as one, (office / "copy").open("wb") as copy:
-            self.refused(errno.EDQUOT, os.copy_file_range, one.fileno(), copy.fileno(), 2 * MIB)
+            self.refused(errno.EDQUOT, copy_file_range, one.fileno(), copy.fileno(), 2 * MIB)
         self.refused(errno.EDQUOT, os.truncate, office / "old", MIB + 1)
         self.assertGreater(shutil.disk_usage(self.a).total, 4 * MIB)
 

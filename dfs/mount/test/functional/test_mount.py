@@ -11,6 +11,7 @@ from pathlib import Path
 
 from dfs.mount import channel, fusermount
 from dfs.mount.test.functional.mounts import MountCase
+from dfs.mount.test.functional.system_calls import copy_file_range
 
 MIB = 1 << 20
 
@@ -86,7 +87,7 @@ class MountTests(MountCase):
             os.pwrite(file.fileno(), b"page", 5000)
             content[5000:5004] = b"page"
             os.fsync(file)
-            self.assertEqual(os.copy_file_range(file.fileno(), copy.fileno(), 2 * MIB), MIB)
+            self.assertEqual(copy_file_range(file.fileno(), copy.fileno(), 2 * MIB), MIB)
             self.assertTrue(os.pread(copy.fileno(), MIB, 0) == content)
         self.assertEqual([(self.b / name).read_bytes() == content for name in ("edited", "copied")], [True] * 2)
         (digest,) = {self.document("stat", name)["digest"] for name in ("edited", "copied")}

@@ -15,9 +15,8 @@ from threading import Barrier
 
 from dfs.mount import fusermount
 from dfs.mount.test.functional.mounts import MountCase, outlast_cache
+from dfs.mount.test.functional.system_calls import RWF_DSYNC, pwrite
 from dfs.test.functional.cluster import end
-
-RWF_DSYNC = 2  # some builds of Python lack the name
 
 
 class PromiseCase(MountCase):
@@ -243,7 +242,7 @@ class DurabilityTests(PromiseCase):
         for flags, descriptor in zip(ways, descriptors, strict=True):
             self.addCleanup(os.closerange, descriptor, descriptor + 1)
             for at in (0, 7):
-                os.pwritev(descriptor, [b"booked\n"], at, 0 if flags & os.O_DSYNC else RWF_DSYNC)
+                pwrite(descriptor, b"booked\n", at, 0 if flags & os.O_DSYNC else RWF_DSYNC)
         (folder / "synced").mkdir()
         self.opened(folder / "synced/named", "wb")
         os.fsync(descriptor := os.open(folder / "synced", os.O_RDONLY))
