@@ -1,9 +1,11 @@
-"""The systemd unit that `dfs serve --install` writes, as far as other commands need to know it.  All blocks."""
+"""What commands need of systemd: the unit that `dfs serve --install` writes, and how to report readiness.  Blocks."""
 
 from __future__ import annotations
 
+import os
 import pwd
 import re
+import socket
 from contextlib import suppress
 
 SERVICE = "dfs.service"
@@ -22,3 +24,11 @@ def service_home() -> str:
     """The home folder of the service's user, or "" if there is no service."""
     user = service_user()
     return user.pw_dir if user else ""
+
+
+def tell_serving(text: str) -> None:
+    """Tell systemd that this process serves, and give it a line for `systemctl status`.  See sd_notify(3)."""
+    if place := os.environ.get("NOTIFY_SOCKET"):
+        # The files are served whether or not anybody listens.
+        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+            channel.sendto(f"READY=1\nSTATUS={text}".encode(), socket.MSG_DONTWAIT, re.sub("^@", "\0", place))

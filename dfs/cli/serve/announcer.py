@@ -10,7 +10,7 @@ from dfs.cli.connect import save_admin
 from dfs.cli.environment_marks import Marks
 from dfs.cli.first_key import FirstKey
 from dfs.cli.output import print_json
-from dfs.cli.serve import systemd, welcome
+from dfs.cli.serve import welcome
 from dfs.cli.serve.key_file import InheritedFile
 from dfs.client import logins
 from dfs.client.api import connect
@@ -26,6 +26,7 @@ from dfs.runtime.disk_names import machine_of
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.memory import release_freed_memory
+from dfs.runtime.service_unit import tell_serving
 from dfs.serve import labels, mounts
 from dfs.serve.machine import Machine
 from dfs.serve.outage_report import STUCK_AFTER
@@ -198,4 +199,4 @@ class Announcer:
             health = welcome.for_small_machine(health, machine.shown_host)
             print("\n".join(welcome.lines(urls, cluster, health, scheme, is_inner)))
         sys.stdout.flush()
-        systemd.tell_serving(f"S3 is served at {' and '.join(urls)}")
+        tell_serving(f"S3 is served at {' and '.join(urls)}")

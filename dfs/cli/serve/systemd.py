@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
-import socket
 import subprocess
 from collections.abc import Mapping
-from contextlib import suppress
 
 from dfs.cli.errors import CommandFailed
 from dfs.runtime.concurrency import pause
@@ -53,14 +50,6 @@ def _replace(path: str, text: str) -> None:
 def show(name: str, unit: str = SERVICE) -> str:
     """Return a property of a unit.  Raises CommandFailed."""
     return run("systemctl", "show", "--value", f"--property={name}", unit)
-
-
-def tell_serving(text: str) -> None:
-    """Give systemd the line by which `--install` knows that this process serves.  See sd_notify(3)."""
-    if place := os.environ.get("NOTIFY_SOCKET"):
-        # The files are served whether or not anybody listens.
-        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
-            channel.sendto(f"READY=1\nSTATUS={text}".encode(), socket.MSG_DONTWAIT, re.sub("^@", "\0", place))
 
 
 def restart() -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import getpass
 import os
 import re
+import select
 import shlex
 import shutil
 import signal
@@ -78,11 +79,18 @@ class Drive:
         return shlex.split(line)
 
     def start_mount(self) -> Process:
-        environment = {"PATH": os.environ["PATH"], "HOME": str(self._home)}
-        mount = self._cluster.spawn_logged("drive", self._unit_command("ExecStart"), env=environment)
-        self._cluster.at_end(self._cluster.execute, ["fusermount3", "-uzq", str(self.folder.parent)])
-        self._cluster.until(lambda: "is mounted" in mount.out or mount.process.poll() is not None, "the mount")
-        require(mount.process.poll() is None, mount.errors)
+        """Start the mount as its unit does, and wait until it tells systemd that it is ready."""
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+            systemd.bind("")  # Linux picks an abstract address
+            address = f"@{systemd.getsockname()[1:].decode()}"
+            environment = {"PATH": os.environ["PATH"], "HOME": str(self._home), "NOTIFY_SOCKET": address}
+            mount = self._cluster.spawn_logged("drive", self._unit_command("ExecStart"), env=environment)
+            self._cluster.at_end(self._cluster.execute, ["fusermount3", "-uzq", str(self.folder.parent)])
+            self._cluster.until(
+                lambda: select.select([systemd], [], [], 0)[0] or mount.process.poll() is not None, "the mount"
+            )
+            require(mount.process.poll() is None, mount.errors)
+            require(systemd.recv(4096).startswith(b"READY=1\n"), "the mount has not reported that it is ready")
         return mount
 
     def stop_mount(self, mount: Process) -> None:
