@@ -22,7 +22,8 @@ async def confirm(options: argparse.Namespace, runtime: Runtime, consequence: st
     if options.yes:
         return
     if options.json or not sys.stdin.isatty():
-        raise UsageError(f"{consequence}; nothing was changed", "add --yes to go ahead")
+        sys.stdout.flush()  # in a log, the plan stands before its refusal
+        raise UsageError(f"{consequence}; nothing was changed", "dfs cannot ask you here, so add --yes to go ahead")
     if not await says_yes(f"dfs: {consequence}. Go ahead?", runtime):
         raise CommandFailed("nothing was changed")
 

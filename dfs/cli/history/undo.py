@@ -172,6 +172,8 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
     failed = f", {len(result.failed)} failed" if result.failed else ""
     message = f"restored {count(result.restored, 'file')}, deleted {result.deleted}{failed}"
     print(message if steps or removed else f"there is nothing to restore for {title}")
+    if not (steps or removed or kept) and moment.is_exact:
+        print("  nothing has changed since then; if the damage is older, choose an earlier time")
     if kept:
         print(f"  kept {count(kept, 'file')} {_why_kept(options.delete, moment.is_exact)}")
     for folder in result.folders:

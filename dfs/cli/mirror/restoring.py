@@ -181,7 +181,7 @@ async def times(options: argparse.Namespace, settings: Settings, runtime: Runtim
             print_json(asdict(each) | {"time": show_time(each.time_ms)})
     elif found:
         width = max(len(each.at) for each in found)
-        print(f"{'--at':<{width}}  the files as of")
+        print(f"{'--at':<{width}}  gives the files as they were at")
         for each in found:
             time = show_local_time(each.time_ms) if each.time_ms else "no time: a bucket had no copy yet"
             print(printable(f"{each.at:<{width}}  {time}"))

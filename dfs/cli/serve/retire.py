@@ -20,7 +20,7 @@ from typing import Any
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.output import count, print_json
+from dfs.cli.output import count, print_json, printable
 from dfs.client.api import Client
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.real import sync_folder_descriptor
@@ -200,7 +200,8 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     staying = [node for node in nodes if node.name not in names and node.state in STAYING]
     await _check_rest(client, leaving, staying)
 
-    listed = ", ".join(sorted(names))
+    titles = {each["name"]: _title(each) for each in servers}
+    listed = ", ".join(titles[name] for name in sorted(names))
     size = sum(node.bytes for node in leaving)
     if not options.json:
         print(f"{'would retire' if options.dry_run else 'retiring'} {listed}: {format_size(size)} to move", flush=True)
@@ -222,14 +223,20 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     if options.json:
         print_json(document | {"may_hold_key": unsure})
         return 0
-    if safe := sorted(names.difference(unsure)):
-        print(f"{', '.join(safe)}: no longer part of the cluster, and safe to unplug")
+    for name in sorted(names.difference(unsure)):
+        print(f"{titles[name]}: no longer part of the cluster, and safe to unplug after `umount`")
     for name in unsure:
         advice = OUT_OF_REACH if name in dead else ELSEWHERE
-        print(f"{name}: no longer part of the cluster, but it {MAY_HOLD_KEY}: {advice}")
+        print(f"{titles[name]}: no longer part of the cluster, but it {MAY_HOLD_KEY}: {advice}")
     if service_user() is not None:
         _advise_service(names, [each for each in servers if each.get("label") and _is_on_this_machine(each)])
     return 0
+
+
+def _title(server: Mapping[str, Any]) -> str:
+    """Name a disk by its folder, which the owner knows, and by its name in the cluster."""
+    path = _path_of(server)
+    return printable(f"{path} ({server['name']})" if path else server["name"])
 
 
 def _advise_service(retired: Collection[str], servers: Collection[Mapping[str, Any]]) -> None:

@@ -263,7 +263,7 @@ class UndoTests(HistoryCase):
             self.assertNotEqual(self.settings_of("p/"), before)
             self.assertIn("restored the settings of p/\n", self.dfs(f"undo {scope} --to 5s --yes"))
             self.assertEqual(self.settings_of("p/"), before)
-            self.assertIn("nothing to restore", self.dfs("undo p --to 5s"))
+            self.assertRegex(self.dfs("undo p --to 5s"), "nothing to restore .*\n.* choose an earlier time")
 
     def test_chosen_files_bring_no_settings(self):
         """To restore some files, as the console does, must not put a former expiry rule on a folder of new files."""
