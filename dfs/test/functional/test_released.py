@@ -34,6 +34,11 @@ with blocking.connect(sys.argv[1]) as fs:
     for info in fs.list():
         print(hashlib.sha256(fs.read(info.name)).hexdigest(), info.name)
 """
+MEMFD_CREATE = """
+import ctypes, os
+os.memfd_create = lambda name: ctypes.CDLL(None).memfd_create(name.encode(), 1)  # MFD_CLOEXEC
+"""
+"""0.3.0 calls this function, which some builds of Python lack."""
 
 
 def unpack(case: RealClusterCase, commit: str, name: str) -> str:
@@ -41,7 +46,6 @@ def unpack(case: RealClusterCase, commit: str, name: str) -> str:
     if name.startswith("berkeleydb") and find_spec("berkeleydb") is None:
         raise SkipTest("berkeleydb is not installed")
     with tarfile.open(ARCHIVES / commit / f"{name}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12 has none
         archive.extractall(case.folder)
         return os.path.join(case.folder, archive.getnames()[0])
 
@@ -59,6 +63,7 @@ def released_tree(commit: str) -> Path:
         tree.parent.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(dir=tree.parent) as scratch:
             subprocess.run(["tar", "-x", "-C", scratch], input=packed.stdout, check=True)
+            Path(scratch, commit, "sitecustomize.py").write_text(MEMFD_CREATE)
             try:
                 Path(scratch, commit).rename(tree)
             except OSError:
