@@ -234,9 +234,8 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
 
 
 def _title(server: Mapping[str, Any]) -> str:
-    """Name a disk by its folder, which the owner knows, and by its name in the cluster."""
-    path = _path_of(server)
-    return printable(f"{path} ({server['name']})" if path else server["name"])
+    """Name a disk of `dfs serve` by its folder, which the owner knows, and by its name in the cluster."""
+    return printable(f"{_path_of(server)} ({server['name']})" if server.get("label") else server["name"])
 
 
 def _advise_service(retired: Collection[str], servers: Collection[Mapping[str, Any]]) -> None:

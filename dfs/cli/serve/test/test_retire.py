@@ -200,7 +200,7 @@ class KeyTests(SynchronousTestCase):
             step()
             self.clock.advance(retire.POLL_INTERVAL)
         self.assertEqual(self.successResultOf(retiring), 0)
-        self.assertIn("safe to unplug", sys.stdout.getvalue())
+        self.assertRegex(sys.stdout.getvalue(), f"{self.path} .*safe to unplug")
 
     def test_key_stays(self):
         """The command fails if `dfs serve` has ended without deleting the key."""
