@@ -68,7 +68,7 @@ async def open_service(
     try:
         from dfs.client.sync.boto_service import BotoService
     except ModuleNotFoundError as error:
-        hint = "install dfs with its extra [s3], or run `pip install 'boto3>=1.36'` where dfs is installed"
+        hint = "install dfs with its extra [s3], or run `pip install boto3` where dfs is installed"
         raise CommandFailed(f"S3 needs the Python package boto3: {error}", hint) from error
     size = 2 * options.at_once
     threads = PoolThreads(runtime.reactor, size)
