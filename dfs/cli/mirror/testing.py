@@ -52,7 +52,8 @@ def _lines(result: TrialResult, has_key: bool) -> Iterator[str]:
     elif is_whole:
         yield "The backup key was not tried. A restore needs it, so add --backup-key FILE."
 
-    in_part = f" It has only the beginning of {count(result.read_in_part, 'long file')}." if result.read_in_part else ""
+    long_files = count(result.read_in_part, "long file")
+    in_part = f" The test read only the start of {long_files}." if result.read_in_part else ""
     sample = f"{count(result.read_files, 'file')} ({format_size(result.read_bytes)})"
     yield f"A random sample of {sample} was read without damage.{in_part}"
 
