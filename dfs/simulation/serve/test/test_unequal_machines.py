@@ -54,7 +54,8 @@ class SmallMachineTests(UnequalCase):
         small = self.small_machine(2)
         health = self.health()
         self.assertTrue(0 < 5 * health.room.machine_safe < health.room.fits)
-        self.assertRegex(health.advice[0].text + health.advice[0].reason, "nasb has only.*in all.*mirror.*--witness")
+        self.assertRegex(health.advice[0].text + health.advice[0].reason, "nasb has only.*in all.*for a backup")
+        self.assertNotIn("--witness", health.advice[0].reason)  # beside one large machine, a witness gains nothing
         self.write("files/spread", CODED)
 
         self.fill(small, 50 << 20)
