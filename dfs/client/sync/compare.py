@@ -92,8 +92,15 @@ class Swap:
 
 Step = Change | Swap | Skipped
 
-type Walk = AsyncIterator[Step | Walk]
+type Walk = AsyncIterator[Step | Walk | Tail]
 """Steps in their order.  A walk among them stands for its own steps."""
+
+
+@frozen
+class Tail:
+    """A walk that is the end of another, and takes its place.  So a deep name does not keep the path of each level."""
+
+    walk: Walk
 
 
 def local_level(folder: str, mounts: Collection[str]) -> Level:
@@ -168,6 +175,10 @@ async def _flattened(walk: Walk) -> AsyncIterator[Step]:
             walks.pop()
         elif isinstance(found, Change | Swap | Skipped):
             yield found
+        elif isinstance(found, Tail):
+            rest = await anext(walks[-1], None)
+            assert rest is None, "a tail must be the end of its walk"
+            walks[-1] = found.walk
         else:
             walks.append(found)
 
@@ -229,6 +240,9 @@ class TreeComparison:
                 if has_other_mode:
                     yield Change("copy", folder, Entry(mode=itself.mode), made)
 
+        extra = [name for name in target if name not in source and _counterpart(name) not in source]
+        removed = sorted(extra) if self.delete else []
+        last = None if removed else max(source, default=None)
         for name, entry in sorted(source.items()):
             path = folder + name
             former = target.get(name)
@@ -242,12 +256,11 @@ class TreeComparison:
             elif counterpart in target:
                 yield await self._swap(path, entry, former, target[counterpart])
             else:
-                yield self._copies(path, entry, former)
+                copies = self._copies(path, entry, former)
+                yield Tail(copies) if name == last else copies
 
-        if self.delete:
-            for name, entry in sorted(target.items()):
-                if name not in source and _counterpart(name) not in source:
-                    yield self._removals(folder + name, entry)
+        for name in removed:
+            yield self._removals(folder + name, target[name])
 
     async def _swap(self, path: str, entry: Entry, former: Entry | None, in_the_way: Entry) -> Swap | Skipped:
         """The step for a path that is a file on one side and a folder on the other."""
@@ -312,7 +325,7 @@ class TreeComparison:
 
     async def _copies(self, path: str, entry: Entry, former: Entry | None, replaces: bool = False) -> Walk:
         if path.endswith("/"):
-            yield self._folder_changes(path, former is None, replaces)
+            yield Tail(self._folder_changes(path, former is None, replaces))
         else:
             try:
                 is_same = former is not None and await self._is_same(path, entry, former)
