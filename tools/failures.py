@@ -36,7 +36,7 @@ def lines_named(text: str) -> set[str]:
 
 def tests_of_tree() -> Iterator[tuple[str, str]]:
     """Yield the name of each test, as trial takes it, with its docstring.  A text script is named by its path."""
-    for path in sorted(ROOT.glob("dfs/**/test/**/*.py")):
+    for path in sorted(set(ROOT.glob("dfs/**/test/**/*.py"))):
         module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
         tree = ast.parse(path.read_text(encoding="utf-8"))
         for case in (node for node in tree.body if isinstance(node, ast.ClassDef)):

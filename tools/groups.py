@@ -136,7 +136,7 @@ def newest() -> Group:
 
 def modules(pattern: str, without: str = "") -> list[str]:
     """Return the dotted names of the files that match the pattern, except those below a folder named ``without``."""
-    paths = sorted(path.relative_to(ROOT) for path in ROOT.glob(pattern))
+    paths = sorted({path.relative_to(ROOT) for path in ROOT.glob(pattern)})  # two ** can match a path twice
     return [".".join(path.with_suffix("").parts) for path in paths if without not in path.parts]
 
 
