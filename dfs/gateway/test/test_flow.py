@@ -192,7 +192,7 @@ class MediumFileTests(CodedCase):
         self.assertEqual(self.ask("PUT", "/box/put", content, self.signed("PUT", "/box/put")).status, 200)
         self.cluster.run(self.fs.upload(content, "box/bytes"))
         put, held = (self.cluster.run(self.fs.stat(f"box/{name}")) for name in ("put", "bytes"))
-        self.assertEqual((put.chunk_size, held.chunk_size, put.digest), (8 * MIB, 8 * MIB, held.digest))
+        self.assertEqual((put.chunk_size, held.chunk_size, put.digest), (16 * MIB, 16 * MIB, held.digest))
 
 
 class SignedTests(CodedCase):
