@@ -111,11 +111,11 @@ class ReadmeTests(SynchronousTestCase):
     """README.md."""
 
     def test_figures_are_those_of_the_manual(self) -> None:
-        """Its three figures of speed are the beginnings of rows in doc/performance.md."""
+        """Its figures of speed are rows in doc/performance.md."""
         readme = (ROOT / "README.md").read_text(encoding="utf-8")
         performance = (ROOT / "doc" / "performance.md").read_text(encoding="utf-8")
         rows = re.findall(r"^\|.+\| [\d.,]+ \| [\d.,]+ \|$", readme, re.MULTILINE)
-        self.assertEqual(len(rows), 3)
+        self.assertEqual(len(rows), 8)
         self.assertEqual([row for row in rows if row not in performance], [])
 
 
