@@ -240,7 +240,7 @@ class TreeComparison:
                 if has_other_mode:
                     yield Change("copy", folder, Entry(mode=itself.mode), made)
 
-        extra = [name for name in target if name not in source and _counterpart(name) not in source]
+        extra = (name for name in target if name not in source and _counterpart(name) not in source)
         removed = sorted(extra) if self.delete else []
         last = None if removed else max(source, default=None)
         for name, entry in sorted(source.items()):
