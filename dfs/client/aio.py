@@ -148,10 +148,14 @@ class AsyncioClient:
     def __init__(self, client: ThreadClient) -> None:
         self._client = client
 
-    def _run[T](self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> asyncio.Future[T]:
-        return asyncio.wrap_future(self._client.begin(work))
+    async def _run[T](self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> T:
+        """Run ``work`` on the reactor's thread.  The callbacks that it sends to the event loop run before this ends."""
+        result = asyncio.wrap_future(self._client.begin(work))
+        if result.done():
+            await asyncio.sleep(0)  # awaiting a finished future would not let the loop run them
+        return await result
 
-    def _invoke(self, find: Finder, /, *arguments: Any, **options: Any) -> asyncio.Future[Any]:
+    async def _invoke(self, find: Finder, /, *arguments: Any, **options: Any) -> Any:
         loop = asyncio.get_running_loop()
 
         async def work(client: api.Client) -> Any:
@@ -160,7 +164,7 @@ class AsyncioClient:
             bound.arguments.update({key: _bridged(loop, key, value) for key, value in bound.arguments.items()})
             return await outcome(method(*bound.args, **bound.kwargs))
 
-        return self._run(work)
+        return await self._run(work)
 
     async def __aenter__(self) -> AsyncioClient:
         await self._run(lambda client: client.__aenter__())

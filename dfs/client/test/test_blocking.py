@@ -11,6 +11,7 @@ import pickle
 import threading
 import traceback
 from collections.abc import AsyncIterator, Sequence
+from concurrent.futures import Future
 from typing import Any
 
 from attrs import frozen
@@ -20,7 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import aio, api, blocking
 from dfs.client.progress import Progress
-from dfs.client.threaded.reactor_thread import reactor_thread
+from dfs.client.threaded.reactor_thread import ReactorThread, reactor_thread
 from dfs.protocol.errors import Cancelled, FileNotFound
 
 TEXT = b"n,m\n1,2\n"
@@ -90,6 +91,7 @@ class FakeClient:
 
     async def delete(self, prefix: str, told: Any) -> None:
         told(prefix)
+        await self.stat(prefix)
 
     async def open(self, name: str) -> FakeFile:
         return FakeFile()
@@ -273,6 +275,28 @@ class AsyncioTests(Case):
 
         asyncio.run(main())
         self.assertEqual(set(threads), {threading.current_thread()})
+
+    def test_callbacks_before_the_end(self) -> None:
+        """A call returns or raises only after its callbacks have run, even if it ends before the event loop waits."""
+        begin = ReactorThread.begin
+
+        def begin_and_finish(thread: ReactorThread, work: Any) -> Future[Any]:
+            future = begin(thread, work)
+            future.exception(10.0)
+            return future
+
+        self.patch(ReactorThread, "begin", begin_and_finish)
+
+        async def main() -> None:
+            client = aio.connect("host:1")
+            told: list[str] = []
+            await client.trees.delete("a", told.append)
+            self.assertEqual(told, ["a"])
+            with self.assertRaises(FileNotFound):
+                await client.trees.delete("bad", told.append)
+            self.assertEqual(told, ["a", "bad"])
+
+        asyncio.run(main())
 
     def test_source_that_is_cancelled(self) -> None:
         """A source or a target that ends because it was cancelled ends the call too."""
