@@ -494,6 +494,10 @@ class PowerCutTests(QueueCase):
         """The same holds for healed files that share a syncfs."""
         self.cut_at_every_step(SharingDisk, self.heal)
 
+    def test_healed_and_encrypted(self) -> None:
+        """A disk key passes the shared syncs on to the disk."""
+        self.cut_at_every_step(lambda: encrypted_disk(ROOT, SharingDisk()), self.heal)
+
 
 class ReadBackTests(PackedCase):
     def test_sample(self) -> None:
