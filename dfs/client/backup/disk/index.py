@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from typing import Any, NamedTuple
 
+from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, IDiskFile
 
 READ_LENGTH = 1 << 20
@@ -111,17 +112,33 @@ def read_line(disk: IDisk, path: str, version: Version) -> dict[str, Any]:
     return fields if fields.get("time") == version.time_us else {}
 
 
-def append(disk: IDisk, path: str, rows: Iterable[Mapping[str, Any]]) -> list[Line]:
+def append(disk: IDisk, path: str, rows: Iterable[Mapping[str, Any]]) -> None:
     """Add lines to a log, and sync it.  The name of a new log is not synced."""
     with closing(disk.open(path, create=True)) as file:
-        lines = write_lines(file, rows)
-        file.sync()
+        append_to_each([file], [rows], file.sync)
+
+
+def append_to_each(
+    files: Sequence[IDiskFile], rows: Sequence[Iterable[Mapping[str, Any]]], sync: Callable[[], None]
+) -> list[list[Line]]:
+    """Add its rows to each open log, and call ``sync``, which makes them all durable.
+
+    If that fails, the lines are cut off again.  Linux keeps the bytes of a failed sync in its cache, but no later sync
+    writes them.  The next round would build on lines that are gone once the disk is unplugged.
+    """
+    starts = [file.size() for file in files]
+    try:
+        lines = list(map(_write_lines, files, starts, rows, strict=True))
+        sync()
+    except DiskError:
+        for file, start in zip(files, starts, strict=True):
+            with suppress(DiskError):  # such a disk must be mounted again, which empties the cache
+                file.truncate(start)
+        raise
     return lines
 
 
-def write_lines(file: IDiskFile, rows: Iterable[Mapping[str, Any]]) -> list[Line]:
-    """Add lines to an open log.  They are not synced."""
-    start = file.size()
+def _write_lines(file: IDiskFile, start: int, rows: Iterable[Mapping[str, Any]]) -> list[Line]:
     is_torn = start > 0 and file.pread(1, start - 1) != b"\n"
     content = bytearray(b"!\n" if is_torn else b"")  # a line that only lacks its end must not come to count now
     lines = []

@@ -28,6 +28,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from itertools import islice
 from math import ceil
 from typing import Any, NamedTuple
@@ -232,7 +233,7 @@ class Store:
 
     def commit(self, batch: Batch) -> None:
         """Make the changes of a batch durable, unless that is done.  Raises the error of the batch, if it has one."""
-        if batch is self.batch and batch.changes:
+        if batch is self.batch and batch.changes and batch.error is None:
             self.batch = Batch()
             try:
                 self._commit(list(batch.changes.values()))
@@ -276,8 +277,7 @@ class Store:
             with ExitStack() as opened:
                 paths = [self.tree.path(each, names.INDEX) for each in group]
                 files = [opened.enter_context(closing(self._disk.open(path, create=True))) for path in paths]
-                written = [index.write_lines(file, rows[each]) for each, file in zip(group, files, strict=True)]
-                self._sync_files(files)
+                written = index.append_to_each(files, [rows[each] for each in group], partial(self._sync_files, files))
 
             for directory, lines in zip(group, written, strict=True):
                 for line in lines:
@@ -335,13 +335,16 @@ class Store:
         if not directory.incoming:
             return self._end_moved(directory, directory.versions)
 
+        # The index decides what is finished and what is removed, and its last writer may not have synced it.
+        with suppress(NotFound), closing(self._disk.open(path)) as file:
+            file.sync()
+
         torn = [
             name for name, versions in directory.versions.items() if incoming_name(versions[-1]) in directory.incoming
         ]
         for name in sorted(directory.incoming - {incoming_name(directory.versions[each][-1]) for each in torn}):
             self._disk.unlink(self.tree.path(directory, name))
         if torn:
-            index.append(self._disk, path, [])  # a process that was killed may not have synced its lines
             self._finish([(directory, name) for name in torn])
         directory.incoming.clear()
         self._end_moved(directory, directory.versions)

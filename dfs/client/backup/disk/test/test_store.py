@@ -1,5 +1,6 @@
 """The files of a directory, through the operations of S3, on a simulated disk that is pulled at every step."""
 
+import errno
 import os
 from base64 import b64encode
 from io import BytesIO
@@ -18,7 +19,7 @@ from dfs.client.backup.disk.uploads import Uploads
 from dfs.client.backup.disk.volume import Mark, holding, read_mark
 from dfs.client.errors import ChunkUnreadable, FileNotFound
 from dfs.client.sync.bucket import md5_of
-from dfs.disk.errors import DiskFull
+from dfs.disk.errors import DiskError, DiskFull, SyncFailed
 from dfs.disk.interfaces import ISharedSync
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 from dfs.test.marks import slow
@@ -339,6 +340,83 @@ class PullTests(StoreCase):
             send()
             self.s3.complete_multipart_upload(MultipartUpload=self.s3.list_parts(**request), **request)
             self.assertEqual((self.read("long"), self.on_disk()), (b"onetwothree", {"long": b"onetwothree"}))
+
+
+class FailureTests(StoreCase):
+    """Linux keeps the bytes of a failed sync in its cache, but no later sync writes them."""
+
+    BEFORE = PullTests.BEFORE
+    CHANGES = PullTests.CHANGES | {"._odd/deep/new": b"o"}  # that folder has its name only in a line
+
+    def failed_at_each_sync(self, act):
+        """Yield after one sync of a file has failed within ``act``, for each of its syncs."""
+        for failing in count():
+            self.setUp()
+            self.change(self.BEFORE)
+            self.fail_sync(failing)
+            try:
+                act()
+            except SyncFailed:
+                self.open()
+                yield
+            else:
+                self.assertGreater(failing, 3)
+                return
+
+    def fail_sync(self, failing):
+        numbers = count()
+        begin = self.disk.begin
+
+        def counted(operation, *arguments, **options):
+            if operation == "sync" and next(numbers) == failing:
+                self.disk.inject("sync")
+            return begin(operation, *arguments, **options)
+
+        self.disk.begin = counted
+
+    def assert_durable(self, expected):
+        self.assertEqual(self.files(), expected)
+        self.disk.crash(Random(1))
+        self.open(writes=False)
+        self.assertEqual(self.files(), expected)
+
+    def test_commit(self):
+        """After a failed sync, a round that writes only what seems to be missing makes everything durable."""
+        after = {key: each for key, each in (self.BEFORE | self.CHANGES).items() if each is not None}
+        for _ in self.failed_at_each_sync(lambda: self.change(self.CHANGES)):
+            found = self.files()
+            self.change({key: each for key, each in self.CHANGES.items() if found.get(key) != each})
+            self.assert_durable(after)
+            self.assertEqual((self.history("d/replaced"), self.history("d/deleted")), ([b"new", b"old"], [b"gone"]))
+
+    def test_move(self):
+        """The same holds for moves."""
+        keys = {"d/replaced": "e/f/moved", "d/deleted": "d/other"}
+        for _ in self.failed_at_each_sync(lambda: self.move(keys)):
+            found = self.files()
+            self.move({old: new for old, new in keys.items() if old in found})
+            self.assert_durable({keys.get(key, key): each for key, each in self.BEFORE.items()})
+
+    def test_index_fails_twice(self):
+        """A torn change is left alone while its index cannot be synced, because its line may be on the disk."""
+        self.change(self.BEFORE)
+        self.disk.inject("sync", f"/usb/d/{names.INDEX}", count=2)
+        self.assertRaises(SyncFailed, self.change, {"d/replaced": b"newer"})
+        self.open()
+        self.assertRaises(SyncFailed, self.files)
+        self.assertIn(b"newer", self.on_disk().values())
+        self.open()
+        self.assert_durable(self.BEFORE)
+        self.assertEqual(self.on_disk(), self.BEFORE)
+
+    def test_abandoned(self):
+        """A batch that was given up tells why, and does not touch the disk, which is no longer held."""
+        self.store.put("a", b"1", "", {}, 0)
+        cause = DiskError("/usb/b", "another write has failed", errno.EIO)
+        self.store.abandon(cause)
+        operations = self.disk.operations
+        self.assertIs(self.assertRaises(DiskError, self.store.commit, self.store.batch), cause)
+        self.assertEqual(self.disk.operations, operations)
 
 
 class PastTests(StoreCase):
