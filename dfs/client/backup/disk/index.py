@@ -21,6 +21,7 @@ from dfs.disk.interfaces import IDisk, IDiskFile
 READ_LENGTH = 1 << 20
 MAX_LINE = 1 << 20
 MAX_TIME_US = 10**17  # about the year 5000
+END_OF_TORN = b"!\n"  # ends a torn last line, and spoils it: one that only lacks its end must not come to count now
 
 
 class Line(NamedTuple):
@@ -115,32 +116,43 @@ def read_line(disk: IDisk, path: str, version: Version) -> dict[str, Any]:
 def append(disk: IDisk, path: str, rows: Iterable[Mapping[str, Any]]) -> None:
     """Add lines to a log, and sync it.  The name of a new log is not synced."""
     with closing(disk.open(path, create=True)) as file:
-        append_to_each([file], [rows], file.sync)
+        append_to_each(disk, [file], [rows], file.sync)
 
 
 def append_to_each(
-    files: Sequence[IDiskFile], rows: Sequence[Iterable[Mapping[str, Any]]], sync: Callable[[], None]
+    disk: IDisk, files: Sequence[IDiskFile], rows: Sequence[Iterable[Mapping[str, Any]]], sync: Callable[[], None]
 ) -> list[list[Line]]:
     """Add its rows to each open log, and call ``sync``, which makes them all durable.
 
-    If that fails, the lines are cut off again.  Linux keeps the bytes of a failed sync in its cache, but no later sync
-    writes them.  The next round would build on lines that are gone once the disk is unplugged.
+    If that fails, the lines are written once more, because the next round will read them and build on them.  They are
+    not cut off: they may have reached the disk, and would then come back after it is pulled.
     """
     starts = [file.size() for file in files]
+    lines = list(map(_write_lines, files, starts, rows, strict=True))
     try:
-        lines = list(map(_write_lines, files, starts, rows, strict=True))
         sync()
     except DiskError:
-        for file, start in zip(files, starts, strict=True):
-            with suppress(DiskError):  # such a disk must be mounted again, which empties the cache
-                file.truncate(start)
+        with suppress(DiskError):  # the caller hears of the first failure
+            for file, start in zip(files, starts, strict=True):
+                write_again(disk, file.path, start)
         raise
     return lines
 
 
+def write_again(disk: IDisk, path: str, offset: int) -> None:
+    """Make the lines of a log durable from ``offset`` on, whatever became of their first sync.
+
+    Linux keeps the bytes of a failed sync in its cache, but no later sync writes them.
+    """
+    start = max(0, offset - len(END_OF_TORN))
+    with closing(disk.open(path)) as file:
+        file.pwrite([file.pread(file.size() - start, start)], start)
+        file.sync()
+
+
 def _write_lines(file: IDiskFile, start: int, rows: Iterable[Mapping[str, Any]]) -> list[Line]:
     is_torn = start > 0 and file.pread(1, start - 1) != b"\n"
-    content = bytearray(b"!\n" if is_torn else b"")  # a line that only lacks its end must not come to count now
+    content = bytearray(END_OF_TORN if is_torn else b"")
     lines = []
     for fields in rows:
         line = encode(fields)

@@ -277,7 +277,8 @@ class Store:
             with ExitStack() as opened:
                 paths = [self.tree.path(each, names.INDEX) for each in group]
                 files = [opened.enter_context(closing(self._disk.open(path, create=True))) for path in paths]
-                written = index.append_to_each(files, [rows[each] for each in group], partial(self._sync_files, files))
+                sync = partial(self._sync_files, files)
+                written = index.append_to_each(self._disk, files, [rows[each] for each in group], sync)
 
             for directory, lines in zip(group, written, strict=True):
                 for line in lines:
@@ -335,16 +336,13 @@ class Store:
         if not directory.incoming:
             return self._end_moved(directory, directory.versions)
 
-        # The index decides what is finished and what is removed, and its last writer may not have synced it.
-        with suppress(NotFound), closing(self._disk.open(path)) as file:
-            file.sync()
-
         torn = [
             name for name, versions in directory.versions.items() if incoming_name(versions[-1]) in directory.incoming
         ]
         for name in sorted(directory.incoming - {incoming_name(directory.versions[each][-1]) for each in torn}):
             self._disk.unlink(self.tree.path(directory, name))
-        if torn:
+        if torn:  # their writer was killed, or its sync has failed
+            index.write_again(self._disk, path, min(directory.versions[name][-1].offset for name in torn))
             self._finish([(directory, name) for name in torn])
         directory.incoming.clear()
         self._end_moved(directory, directory.versions)

@@ -397,17 +397,16 @@ class FailureTests(StoreCase):
             self.move({old: new for old, new in keys.items() if old in found})
             self.assert_durable({keys.get(key, key): each for key, each in self.BEFORE.items()})
 
-    def test_index_fails_twice(self):
-        """A torn change is left alone while its index cannot be synced, because its line may be on the disk."""
+    def test_index_keeps_failing(self):
+        """A change is finished only once its line is durable, however often its sync has failed."""
         self.change(self.BEFORE)
-        self.disk.inject("sync", f"/usb/d/{names.INDEX}", count=2)
+        self.disk.inject("sync", f"/usb/d/{names.INDEX}", count=3)
         self.assertRaises(SyncFailed, self.change, {"d/replaced": b"newer"})
         self.open()
         self.assertRaises(SyncFailed, self.files)
-        self.assertIn(b"newer", self.on_disk().values())
+        self.assertEqual(self.on_disk()["d/replaced"], b"old")
         self.open()
-        self.assert_durable(self.BEFORE)
-        self.assertEqual(self.on_disk(), self.BEFORE)
+        self.assert_durable(self.BEFORE | {"d/replaced": b"newer"})
 
     def test_abandoned(self):
         """A batch that was given up tells why, and does not touch the disk, which is no longer held."""
