@@ -3,6 +3,7 @@
 routes     the handler of each address; errors become messages
 cluster/   the pages about the cluster: Safety, Disks, Growth, Backup and Notifications
 files      folders, uploads, downloads; rename, move and delete
+new_names  what to ask before a rename or a move
 home       the folder where a user lands, and what the user may do in a folder
 sharing    shared links
 search     finds files and folders by a part of their name

@@ -18,6 +18,7 @@ from dfs.client.errors import (
     HistoryGone,
     PermissionDenied,
     PreconditionFailed,
+    QuotaExceeded,
     Unavailable,
 )
 from dfs.client.folders import under
@@ -43,6 +44,7 @@ HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and
     FileExists: "choose another name",
     FileNotFound: "reload the page",
     PreconditionFailed: "reload the page",
+    QuotaExceeded: "that counts the whole bucket. Delete files, or ask an admin to raise the quota",
     HistoryGone: "choose a later time, or reload the page to see what is left",
     BadTime: "choose another time",
 }
@@ -61,6 +63,11 @@ class Call:
     fs: Client
     arguments: object
     layout: Callable[[], Awaitable[Layout]]
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the user has answered the question that this request raises."""
+        return isinstance(self.arguments, dict) and self.arguments.get("confirmed") is True
 
     def text(self, key: str) -> str:
         return argument(self.arguments, key, str)
@@ -96,13 +103,19 @@ def selection(call: Call) -> list[str]:
     return chosen
 
 
+def version_of(text: str) -> int:
+    """The file id that a page has sent as text.  Raises HttpError."""
+    if not re.fullmatch("[0-9]{1,20}", text):
+        raise HttpError(400, "Name each file with the number of its version.")
+    return int(text)
+
+
 def versions_in(call: Call) -> list[tuple[str, int]]:
     """The name and the file id of each of the request's ``files``.  Raises HttpError."""
     listing = argument(call.arguments, "files", list)
-    files = [(argument(each, "name", str), argument(each, "version", str)) for each in listing]
-    if len(files) > MAX_BATCH or not all(re.fullmatch("[0-9]{1,20}", version) for _, version in files):
-        raise HttpError(400, f"Name at most {MAX_BATCH} files, each with the number of its version.")
-    return [(name, int(version)) for name, version in files]
+    if len(listing) > MAX_BATCH:
+        raise HttpError(400, f"Name at most {MAX_BATCH} files.")
+    return [(argument(each, "name", str), version_of(argument(each, "version", str))) for each in listing]
 
 
 async def each_entry[T](

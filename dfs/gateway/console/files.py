@@ -19,9 +19,9 @@ from dfs.client.errors import FileExists, FileNotFound, PermissionDenied, Precon
 from dfs.client.names import is_bucket_name
 from dfs.client.remote_file import RemoteFile
 from dfs.client.s3_formats import s3_metadata as metadata
-from dfs.gateway.console import home, past
+from dfs.gateway.console import home, new_names, past
 from dfs.gateway.console.access import MAX_BUCKETS
-from dfs.gateway.console.call import Call, Document, argument, each_entry, versions_in
+from dfs.gateway.console.call import Call, Document, argument, each_entry, version_of, versions_in
 from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.memory import stream
 from dfs.gateway.s3 import conditions
@@ -29,8 +29,8 @@ from dfs.gateway.s3.auth.signature import UNSIGNED, Signature
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
 from dfs.protocol.messages import FileInfo, Right
-from dfs.protocol.messages.folders import quota_bytes, top_folder
-from dfs.runtime.units import format_duration, format_size
+from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.units import format_size
 
 MEDIA = {
     "png": "image/png", "jpg": "image/jpeg", "jpeg": "image/jpeg", "gif": "image/gif", "webp": "image/webp",
@@ -96,15 +96,10 @@ async def check_upload(call: Call) -> None:
         needed -= (await call.fs.stat(name)).size
         if not argument(call.arguments, "replace", bool):
             raise HttpError(409, "This name is taken.")
-    if "/" in name and needed > 0:
-        with suppress(PermissionDenied):  # who may not list it learns at the end
-            async for usage in call.fs.folders.usage(name[: name.index("/") + 1]):
-                used = quota_bytes(usage.bytes, usage.past)
-                if usage.quota is not None and used + needed > usage.quota:
-                    left = format_size(max(0, usage.quota - used))
-                    raise HttpError(
-                        403, f"The bucket's quota leaves only {left}. Delete files, or ask an admin to raise it."
-                    )
+    quota = await home.quota_of(call, top_folder(name)) if needed > 0 else None
+    if quota and quota.used + needed > quota.limit:
+        left = format_size(max(0, quota.limit - quota.used))
+        raise HttpError(403, f"The bucket's quota leaves only {left}. Delete files, or ask an admin to raise it.")
 
 
 async def upload(call: Call) -> Document:
@@ -235,32 +230,14 @@ async def rename(call: Call) -> Document:
     if "/" in (typed.removesuffix("/") if is_folder else typed):
         raise HttpError(400, 'A name cannot contain "/". To put this into another folder, use Move.')
     target = _new_name(call, is_folder) + ("/" if is_folder else "")
-    if question := await _expiry_question(call, top_folder(target), {source: target}):
+    version = version_of(call.optional("version") or "0")
+    if not call.is_confirmed and (question := await new_names.question(call.fs, top_folder(target), {source: target})):
         return {"ask": question}
-    return {"name": target, "left": await _move(call, source, 0, target)}
+    return {"name": target, "left": await _move(call, source, version, target)}
 
 
 def _moved_name(name: str, folder: str) -> str:
     return folder + name[name.removesuffix("/").rfind("/") + 1 :]
-
-
-async def _expiry_question(call: Call, bucket: str, new_names: dict[str, str]) -> str:
-    """What to ask if new names bring files under an expiry rule of this bucket, unless the user has confirmed it.  A
-    file keeps its age, so it may go at once.
-    """
-    if not bucket or (isinstance(call.arguments, dict) and call.arguments.get("confirmed") is True):
-        return ""
-    with suppress(PermissionDenied):
-        for rule in await call.fs.folders.expiry(bucket):
-            targets = [new for old, new in new_names.items() if not old.startswith(rule.prefix)]
-            holds_prefix = any(each.endswith("/") and rule.prefix.startswith(each) for each in targets)
-            is_covered = holds_prefix or any(each.startswith(rule.prefix) for each in targets)
-            if rule.enabled and rule.after_ms and is_covered:
-                return (
-                    f"An expiry rule deletes files in {rule.prefix} that are older than"
-                    f" {format_duration(rule.after_ms / 1000)}. The files keep their age, so they may go right away."
-                )
-    return ""
 
 
 async def move(call: Call) -> Document:
@@ -269,12 +246,12 @@ async def move(call: Call) -> Document:
     folder = call.text("to")
     if not folder.endswith("/"):
         raise HttpError(400, "Choose a bucket, or a folder in one.")
-    new_names = {name: _moved_name(name, folder) for name, _ in entries}
-    if question := await _expiry_question(call, top_folder(folder), new_names):
+    targets = {name: _moved_name(name, folder) for name, _ in entries}
+    if not call.is_confirmed and (question := await new_names.question(call.fs, top_folder(folder), targets)):
         return {"ask": question}
 
     async def one(name: str, version: int) -> None:
-        target = new_names[name]
+        target = targets[name]
         if target == name:
             raise HttpError(400, "It is in this folder already.")
         if name == top_folder(name):

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from dfs.client.admin.users import principal_of
 from dfs.gateway.console.call import Call, Document
 from dfs.protocol.messages import Action, Right
 from dfs.protocol.messages.folders import quota_bytes, top_folder
 from dfs.protocol.messages.rights import Below
 from dfs.protocol.rights.evaluation import Principal
+
+
+class Quota(NamedTuple):
+    """The bytes that count against a bucket's quota, and the quota."""
+
+    used: int
+    limit: int
 
 
 def _folder_of(prefix: str) -> str:
@@ -38,9 +47,22 @@ def _may_in(user: Principal, right: Right, folder: str) -> bool:
     return user.admin or (begins_here and user.allows(right.value, Below(folder)))
 
 
+async def quota_of(call: Call, bucket: str) -> Quota | None:
+    """The quota of a bucket, if it has one.  Ask only for a user who may list the bucket, or write in it.
+
+    The gateway asks as itself, because the cluster lists the usage only for those who may list the whole bucket.  A
+    writer learns nothing new: the cluster's refusal of a large file has the same numbers.
+    """
+    fs = await call.services.client()
+    usage = await anext(fs.folders.usage(bucket), None) if bucket else None
+    if usage is None or usage.quota is None:
+        return None
+    return Quota(quota_bytes(usage.bytes, usage.past), usage.quota)
+
+
 async def rights_in(call: Call) -> Document:
-    """Say what the user may do in a folder, and how much of its bucket's quota is used.  The cluster tells the usage
-    only to those who may list the whole bucket.  With ``deep``, a right in a subfolder counts too.
+    """Say what the user may do in a folder, and how much of its bucket's quota is used.  With ``deep``, a right in a
+    subfolder counts too.
     """
     folder = call.text("folder")
     bucket = top_folder(folder)
@@ -54,8 +76,5 @@ async def rights_in(call: Call) -> Document:
     may["publish"] = user.allows(Action.PUT_PUBLIC.value, bucket) if bucket else user.is_granted(Action.PUT_PUBLIC)
     may["settings"] = bool(bucket) and user.may(Right.LIST, bucket)
 
-    usage = await anext(call.fs.folders.usage(bucket), None) if may["settings"] else None
-    if usage is None or usage.quota is None:
-        return {"may": may, "quota": None}
-    used = quota_bytes(usage.bytes, usage.past)
-    return {"may": may, "quota": {"used": used, "limit": usage.quota}}
+    quota = await quota_of(call, bucket) if may["settings"] or may["write"] else None
+    return {"may": may, "quota": quota and quota._asdict()}

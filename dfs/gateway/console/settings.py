@@ -103,10 +103,6 @@ def _filter(call: Call) -> ExpiryFilter | None:
     return ExpiryFilter.of(pairs, size_in(call, "larger_than"), size_in(call, "smaller_than"))
 
 
-def _is_confirmed(call: Call) -> bool:
-    return isinstance(call.arguments, dict) and call.arguments.get("confirmed") is True
-
-
 # ---- showing
 
 
@@ -244,7 +240,7 @@ async def set_redundancy(call: Call) -> Document | None:
         policy_for(chosen, machines)
     former = _scheme_of((await folders.redundancy(folder)).policy)
     scheme = chosen or _scheme_of((await folders.redundancy("")).policy)
-    if is_weaker(scheme, former, machines) and not _is_confirmed(call):
+    if is_weaker(scheme, former, machines) and not call.is_confirmed:
         layout = (await call.fs.monitor.health(counts=False)).layout
         now = promise(former, machines, layout)
         then = promise(scheme, machines, layout)
@@ -277,7 +273,7 @@ async def inherit_window(call: Call) -> Document | None:
 def _before_less_history(call: Call, info: FolderInfo, keep: float) -> Document | None:
     """The question to ask if ``keep`` seconds are less than the bucket keeps now, whether inherited or not."""
     erased = consequences.of_window(info, keep)
-    return {"ask": erased} if erased and not _is_confirmed(call) else None
+    return {"ask": erased} if erased and not call.is_confirmed else None
 
 
 async def create_snapshot(call: Call) -> None:
@@ -291,7 +287,7 @@ async def create_snapshot(call: Call) -> None:
 async def delete_snapshot(call: Call) -> Document | None:
     folder = _bucket(call)
     label = call.text("label")
-    if not _is_confirmed(call):
+    if not call.is_confirmed:
         return {"ask": await consequences.of_snapshot(call.fs, folder, label)}
     await call.fs.history.delete_snapshot(folder, label)
     return None
@@ -308,7 +304,7 @@ async def set_schedule(call: Call) -> Document | None:
     schedules = [each for each in former if each.every_ms != every_ms] + [added] * (kept > 0)
     if len(schedules) > MAX_SCHEDULES:
         raise HttpError(400, f"A bucket has at most {MAX_SCHEDULES} schedules. Remove one first.")
-    if not _is_confirmed(call) and (erased := await consequences.of_schedules(call.fs, folder, schedules)):
+    if not call.is_confirmed and (erased := await consequences.of_schedules(call.fs, folder, schedules)):
         return {"ask": erased}
     await call.fs.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
     return None
@@ -319,7 +315,7 @@ async def inherit_schedules(call: Call) -> Document | None:
     folder = _bucket(call)
     info = await call.fs.folders.info(folder)
     default = info.default_history or HistorySettings()
-    if not _is_confirmed(call) and (erased := await consequences.of_schedules(call.fs, folder, default.schedules)):
+    if not call.is_confirmed and (erased := await consequences.of_schedules(call.fs, folder, default.schedules)):
         return {"ask": erased}
     await call.fs.history.use_default(folder, keep=False)
     return None
@@ -344,7 +340,7 @@ async def set_locking(call: Call) -> Document | None:
     effects = [] if former else ["This bucket will have versioning and locks for good."]
     if mode is LockMode.COMPLIANCE:
         effects.append(f"Nobody can remove a new version for {format_duration(length)}, not even an admin.")
-    if effects and not _is_confirmed(call):
+    if effects and not call.is_confirmed:
         return {"ask": " ".join(effects)}
     await require_actions(call.fs.users, Action.PUT_LOCKING, folder)
     await call.fs.versions.enable(folder)
@@ -375,7 +371,7 @@ async def set_expiry(call: Call) -> Document | None:
     else:
         rules = with_expiry(former, prefix, after or None, versions_after or None, only)
     now = call.services.runtime.wall_time()
-    erased = "" if _is_confirmed(call) else await consequences.of_expiry(call.fs, former, rules, now, is_added=not name)
+    erased = "" if call.is_confirmed else await consequences.of_expiry(call.fs, former, rules, now, is_added=not name)
     if erased:
         return {"ask": erased}
     await call.fs.folders.set_expiry(folder, rules, former)
@@ -386,7 +382,7 @@ async def set_cors(call: Call) -> Document | None:
     """Set the allowed origins, as `dfs cors --allow` does.  No origins turns CORS off."""
     folder = _bucket(call)
     rules = allowing(call.text("origins").replace(",", " ").split())
-    if origins_of(await call.fs.folders.cors(folder)) is None and not _is_confirmed(call):
+    if origins_of(await call.fs.folders.cors(folder)) is None and not call.is_confirmed:
         return {"ask": "A program has set rules with their own methods or headers. This replaces all of them."}
     await call.fs.folders.set_cors(folder, rules)
     return None
@@ -404,7 +400,7 @@ async def remove_event_rule(call: Call) -> Document | None:
     """Remove a rule of bucket notifications.  The request names the rule by the fields that the page has shown."""
     folder = _bucket(call)
     given = {key: call.text(key) for key in ("target", "events", "prefix", "suffix")}
-    if not _is_confirmed(call):
+    if not call.is_confirmed:
         return {"ask": "Its events are no longer sent, not even those that still wait for the target."}
     rules = await call.fs.notify.rules(folder)
     await call.fs.notify.set_rules(folder, [rule for rule in rules if _event_document(rule) != given])
@@ -426,7 +422,7 @@ async def set_exempt(call: Call) -> None:
 
 async def remove_mirror(call: Call) -> Document | None:
     name = call.text("name")
-    if not _is_confirmed(call):
+    if not call.is_confirmed:
         return {"ask": "Changes are no longer copied. The files at its target stay."}
     await call.fs.mirrors.remove(name)
     return None
@@ -438,7 +434,7 @@ async def confirm_deletes(call: Call) -> Document | None:
     held = argument(call.arguments, "count", int)
     if not 0 < held < 1 << 63:
         raise HttpError(400, "The mirror holds no deletes back. Reload the page.")
-    if not _is_confirmed(call):
+    if not call.is_confirmed:
         deleted = f"This deletes {count(held, 'file')} at the target, which may hold the last copy."
         return {"ask": f"{deleted} If they went by mistake, restore them first."}
     await call.fs.mirrors.confirm(name, count=held)
@@ -455,7 +451,7 @@ async def set_public(call: Call) -> Document | None:
     prefix = call.text("prefix")
     text = call.text("rights")
     rights = parse_rule(f":{text}").rights if text else 0
-    if rights & (Right.WRITE | Right.DELETE) and not _is_confirmed(call):
+    if rights & (Right.WRITE | Right.DELETE) and not call.is_confirmed:
         return {"ask": "Anyone who reaches the gateway can then change files here and fill the disks. Set a quota too."}
     await call.fs.users.set_public(prefix, rights)
     return None

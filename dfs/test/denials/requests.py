@@ -163,7 +163,7 @@ _RESTORES = [
 _RENAMES_OF_BUCKETS = [
     lambda u, s: u.fs.folders.rename(s.empty, s.new),
     lambda u, s: u.fs.rename(s.empty, s.new),
-    lambda u, s: u.console("POST rename", source=s.empty, parent="", name=s.new),
+    lambda u, s: u.console("POST rename", source=s.empty, parent="", name=s.new, confirmed=True),
     lambda u, s: u.mount.rename(s.empty, s.new),
 ]
 _ERASURES = [

@@ -54,19 +54,19 @@ export async function download(folder, names, moment = "") {
 export function rename(entry) {
   const value = lastPart(entry.name).replace(/\/$/, "");
   const input = field("New name", { name: "name", value, required: true, dir: "auto" });
-  dialog("Rename", input, "Rename", ({ name }) => name === value || giveName(entry.name, name, true));
+  dialog("Rename", input, "Rename", ({ name }) => name === value || giveName(entry, name, true));
 }
 
 /** Rename an entry within its folder. Returns false if the user declines the gateway's question. */
-async function giveName(source, name, mayUndo) {
-  const body = { source, parent: parentOf(source), name };
+async function giveName({ name: source, version }, name, mayUndo) {
+  const body = { source, version, parent: parentOf(source), name };
   let answer = await post("rename", body);
   if (answer.ask) {
     if (!(await agree("Rename it?", h("p", {}, answer.ask), "Rename"))) return false;
     answer = await post("rename", { ...body, confirmed: true });
   }
 
-  const former = lastPart(source), undo = mayUndo && (() => giveName(answer.name, former, false));
+  const former = lastPart(source), undo = mayUndo && (() => giveName({ name: answer.name, version }, former, false));
   if (answer.left) toast(`${count(answer.left, "file")} kept the old name: the new one is taken, too long or over a quota.`);
   else toast([named(former), " renamed to ", named(lastPart(answer.name))], undo);
   changed();

@@ -10,7 +10,7 @@ export class Listing {
   element = h("div.stack");
   entries = [];
   chosen = new Set();
-  #focused;  // the row and the column that had the focus last
+  #focused;  // the row, the column and the file's version that had the focus last
   #end = new IntersectionObserver((seen) => seen.some((each) => each.isIntersecting) && this.#drawMore());
 
   /**
@@ -21,8 +21,8 @@ export class Listing {
     Object.assign(this, { kind, columns, order, label, onchoose, rank });
     this.element.addEventListener("keydown", (event) => this.#press(event));
     this.element.addEventListener("focusin", ({ target }) => {
-      const cell = target.closest("td, th");
-      this.#focused = cell && [cell.parentNode.rowIndex, cell.cellIndex];
+      const cell = target.closest("td, th"), row = cell?.parentNode.rowIndex;
+      this.#focused = cell && [row, cell.cellIndex, this.entries[row - 1]?.version];
     });
   }
 
@@ -43,9 +43,10 @@ export class Listing {
     if (this.#focused && document.activeElement === document.body) this.#refocus(drawn, ...this.#focused);
   }
 
-  /** Drawing anew drops the focus. Give it back to the same place, so that the keyboard goes on from there. */
-  #refocus(drawn, row, column) {
-    const last = Math.min(row, this.entries.length);  // the head is row 0
+  /** Drawing anew drops the focus. Give it back to the same file, even if that was renamed, or else to the same place. */
+  #refocus(drawn, row, column, version) {
+    const same = version ? this.entries.findIndex((entry) => entry.version === version) : -1;
+    const last = same >= 0 ? same + 1 : Math.min(row, this.entries.length);  // the head is row 0
     while (drawn.rows.length <= last) this.#drawMore();
     drawn.rows[last].cells[column].querySelector("input, a, button")?.focus({ preventScroll: true });
   }

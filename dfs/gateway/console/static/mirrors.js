@@ -16,10 +16,9 @@ export function mirrorState(mirror) {
   const { name, folder, target, progress, problem, refused, held_deletes, keeps_past, left_out, disk } = mirror;
   const copied = (mirror.state !== "current" || disk === "absent") && mirror.copied_up_to_ms;
   const trouble = [
-    problem,
-    mirror.test_problem && `${mirror.test_problem[0].toUpperCase()}${mirror.test_problem.slice(1)}.`,
-    refused > 0 && `${count(refused, "file")} could not be copied or deleted.`,
     held_deletes > 0 && `${count(held_deletes, "delete")} held back, because most of a bucket is gone, or a damaged file.`,
+    ...[problem, mirror.test_problem].map((text) => text && text[0].toUpperCase() + text.slice(1).replace(/\.?$/, ".")),
+    refused > 0 && `${count(refused, "file")} could not be copied or deleted.`,
   ];
   return [
     h("p", {}, h("b", {}, named(name)), " ", h(progress.is_alarming ? "span.error" : "span", {}, `is ${progress.text}`)),

@@ -156,11 +156,13 @@ export function dialog(title, content, verb = "Done", submit = null) {
   const box = h("dialog", { "aria-label": heading.textContent, "data-page": location.hash, onclose: () => box.remove() });
   async function done(values) {
     if (!submit) return box.close();
-    cancel.disabled = true;  // it cannot take back what has been sent
+    cancel.disabled = true;  // neither it nor Escape can take back what has been sent
+    box.closedBy = "none";
     try {
       if ((await submit(values)) !== false) box.close();
     } finally {
       cancel.disabled = false;
+      box.closedBy = "closerequest";
     }
   }
   document.body.append(fill(box, form([heading, content], verb, done, cancel)));

@@ -22,6 +22,7 @@ export class Work {
   isStopped = false;  // with something left to do
   #progress = h("div");
   #box;
+  #agreed = new Set();  // the gateway's questions, which the user answers once each
 
   /** `total` is 0 if it is not known. */
   constructor(title, total) {
@@ -62,13 +63,13 @@ export class Work {
   async send(route, entries, body = {}, size = BATCH) {
     for (let at = 0; at < entries.length && this.goesOn(); at += size) {
       const batch = entries.slice(at, at + size), files = batch.map(({ name, version = "0" }) => ({ name, version }));
-      const attempt = () =>
-        post(route, { ...body, files, confirmed: this.isConfirmed }).catch((error) => refusalOf(batch, error));
-      let answer = await attempt();
+      const attempt = (confirmed) => post(route, { ...body, files, confirmed }).catch((error) => refusalOf(batch, error));
+      let answer = await attempt(false);
       if (answer.ask) {
-        this.isConfirmed = await agree("Go on?", h("p", {}, answer.ask), "Go on");
-        if (!this.isConfirmed) return void (this.isStopped = true);
-        answer = await attempt();
+        const isAgreed = this.#agreed.has(answer.ask) || await agree("Go on?", h("p", {}, answer.ask), "Go on");
+        if (!isAgreed) return void (this.isStopped = true);
+        this.#agreed.add(answer.ask);
+        answer = await attempt(true);
       }
       const refused = new Set(answer.failures.map(({ name }) => name));
       this.done.push(...batch.filter(({ name }) => !refused.has(name)));

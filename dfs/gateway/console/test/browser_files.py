@@ -78,6 +78,7 @@ class FilesTests(BrowserCase):
         self.odd_tree()
         self.long_folder()
         self.keys_behind_a_dialog()
+        self.rename_by_keys()
         self.move_by_keys()
         self.changed_meanwhile()
         self.on_a_phone()
@@ -227,9 +228,26 @@ class FilesTests(BrowserCase):
         expect(self.page.locator("dialog")).to_have_count(0)
         self.assertIn("contract.pdf", self.names("family"))
 
-    def move_by_keys(self):
+    def rename_by_keys(self):
+        """Escape does not pretend to cancel a rename that was sent.  The focus follows the file to its new row."""
         keyboard = self.page.keyboard
         self.page.go_forward()
+        self.press("Choose contract.pdf", "checkbox")
+        keyboard.press("F2")
+        held = []
+        address = "**/api/rename?*"
+        self.page.route(address, lambda each: held.append(each))
+        with self.page.expect_request(address):
+            self.answer("New name", "agreement.pdf", "Rename")
+        keyboard.press("Escape")
+        expect(self.page.locator("dialog[open]")).to_have_count(1)
+        self.page.unroute(address)  # lets it through
+        expect(self.page.get_by_label("Choose agreement.pdf")).to_be_focused()
+        keyboard.press("Control+z")
+        expect(self.page.get_by_label("Choose contract.pdf")).to_be_focused()
+
+    def move_by_keys(self):
+        keyboard = self.page.keyboard
         self.press("Choose contract.pdf", "checkbox")
         keyboard.press("m")
         self.sees("dialog h3", "Into family/")

@@ -40,7 +40,39 @@ class RenameTests(ChangeCase):
         self.assertEqual(self.call("POST rename", **request, confirmed=True), {"name": "box/logs/", "left": 0})
         renamed = self.call("POST rename", source="box/logs/a", parent="box/logs/", name="b")
         self.assertEqual(renamed, {"name": "box/logs/b", "left": 0})
-        self.assertEqual(self.call("POST rename", source="box/", parent="", name="crate")["name"], "crate/")
+
+    def test_bucket_asks(self):
+        """A bucket is renamed only after the user has heard what keeps the old name."""
+        self.store("box/a")
+        request = {"source": "box/", "parent": "", "name": "crate"}
+        self.assertIn("rights of users keep the bucket's old name", self.call("POST rename", **request)["ask"])
+        self.assertIn("box/a", self.contents())
+        self.assertEqual(self.call("POST rename", **request, confirmed=True)["name"], "crate/")
+
+    def test_public_asks(self):
+        """A rename or a move asks if anyone could then do more with the files, and only then."""
+        self.store("box/private/a", "box/web/b", "box/web/in/c")
+        for prefix, rights in ("box/pub/2023/", Right.READ), ("box/web/", Right.READ), ("box/web/up/", Right.ALL):
+            self.cluster.run(self.fs.users.set_public(prefix, rights))
+        before = self.contents()
+        renaming = self.call("POST rename", source="box/private/", parent="box/", name="pub")
+        self.assertIn("box/pub/2023/ is public.", renaming["ask"])
+        self.assertIn("files: read.", self.call("POST move", files=self.shown("box/private/"), to="box/web/")["ask"])
+        opening = self.call("POST move", files=self.shown("box/web/in/"), to="box/web/up/")
+        self.assertIn("files: list, replace, delete.", opening["ask"])
+        self.assertEqual(self.contents(), before)
+
+        self.assertEqual(self.reasons("POST move", files=self.shown("box/web/in/"), to="box/pub/2023/"), {})
+        self.assertEqual(self.call("POST rename", source="box/web/b", parent="box/web/", name="d")["name"], "box/web/d")
+
+    def test_replaced_meanwhile(self):
+        """A rename, and so its Undo, leaves a file alone that has taken the name of the one that the user saw."""
+        self.store("box/a")
+        request = {"source": "box/a", "parent": "box/", "name": "b"}
+        (seen,) = self.shown()
+        self.store("box/a", content=b"2")
+        self.assertIn(b"replaced by another file", self.call("POST rename", 412, **request, version=seen["version"]))
+        self.assertEqual(self.call("POST rename", **request, version=self.shown()[0]["version"])["name"], "box/b")
 
 
 class MoveTests(ChangeCase):

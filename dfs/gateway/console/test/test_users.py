@@ -142,6 +142,19 @@ class HomeTests(ConsoleCase):
         rows = [self.call("GET deleted", by=by, search="")["entries"][0] for by in (reader, None)]
         self.assertEqual([row["may_restore"] for row in rows], [False, True])
 
+    def test_quota_above_her_folder(self):
+        """A user who writes in one folder sees the bucket's quota, and a refusal does not advise an admin's command."""
+        self.store("box/a", content=b"123")
+        self.cluster.run(self.fs.folders.set_quota("box", 10))
+        anna = self.user_with(Right.ALL, "box/anna/")
+        self.assertEqual(self.call("GET may", by=anna, folder="box/anna/")["quota"], {"used": 3, "limit": 10})
+        self.assertIn(b"only 7 B", self.call("POST check-upload", 403, anna, name="box/anna/b", size=8, replace=False))
+        self.assertIn(b"ask an admin to raise", anna("PUT file?name=box/anna/b", {"any": "bytes"}).content)
+
+        reader = self.user_with(Right.READ | Right.LIST, "box/anna/")
+        for by, folder in (reader, "box/anna/"), (anna, "box/"):
+            self.assertIsNone(self.call("GET may", by=by, folder=folder)["quota"])
+
     def test_withheld(self):
         """The gateway tells her nothing of disks, mirrors and the owner's snapshots."""
         self.store("box/anna/a")

@@ -1,0 +1,66 @@
+"""What the console asks before a rename or a move.  Rules hang on names, so a new name can bring files under one."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from dfs.client.api import Client
+from dfs.client.errors import PermissionDenied
+from dfs.protocol.messages import Right
+from dfs.runtime.units import format_duration
+
+RENAMED_BUCKET = (
+    "S3 programs and the rights of users keep the bucket's old name, so you must change them yourself."
+    " Snapshots stay under the old name too, and public access ends."
+    " A backup waits for your word before it deletes its copy of the old bucket."
+)
+PUBLIC_RIGHTS = {Right.READ: "read", Right.LIST: "list", Right.WRITE: "replace", Right.DELETE: "delete"}
+
+
+async def question(fs: Client, bucket: str, new_names: Mapping[str, str]) -> str:
+    """What the user must confirm before entries get new names in this bucket, or "" if there is nothing.
+
+    :param new_names: by the former names.  Those of folders end in a slash.
+    """
+    if not bucket:
+        return ""
+    warnings = [await _public_warning(fs, new_names), await _expiry_warning(fs, bucket, new_names)]
+    if bucket in new_names.values():
+        warnings.append(RENAMED_BUCKET)
+    return " ".join(filter(None, warnings))
+
+
+def _enters(prefix: str, old: str, new: str) -> bool:
+    """Whether the new name may bring files under a prefix that did not cover them."""
+    holds_prefix = new.endswith("/") and prefix.startswith(new)
+    return not old.startswith(prefix) and (holds_prefix or new.startswith(prefix))
+
+
+async def _public_warning(fs: Client, new_names: Mapping[str, str]) -> str:
+    rules = await fs.users.public()
+
+    def is_granted(right: Right, name: str) -> bool:
+        return any(rule.rights & right and name.startswith(rule.prefix) for rule in rules)
+
+    for rule in rules:
+        entering = [old for old, new in new_names.items() if _enters(rule.prefix, old, new)]
+        gained = [
+            word
+            for right, word in PUBLIC_RIGHTS.items()
+            if rule.rights & right and not all(is_granted(right, old) for old in entering)
+        ]
+        if gained:
+            return f"{rule.prefix} is public. Without a key, anyone may do this to the files: {', '.join(gained)}."
+    return ""
+
+
+async def _expiry_warning(fs: Client, bucket: str, new_names: Mapping[str, str]) -> str:
+    with suppress(PermissionDenied):
+        for rule in await fs.folders.expiry(bucket):
+            if rule.enabled and rule.after_ms and any(_enters(rule.prefix, *names) for names in new_names.items()):
+                return (
+                    f"An expiry rule deletes files in {rule.prefix} that are older than"
+                    f" {format_duration(rule.after_ms / 1000)}. The files keep their age, so they may go right away."
+                )
+    return ""
