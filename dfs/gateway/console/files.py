@@ -96,7 +96,7 @@ async def check_upload(call: Call) -> None:
         needed -= (await call.fs.stat(name)).size
         if not argument(call.arguments, "replace", bool):
             raise HttpError(409, "This name is taken.")
-    quota = await home.quota_of(call, top_folder(name)) if needed > 0 else None
+    quota = await home.quota_of(call, home.folder_of(name)) if needed > 0 else None
     if quota and quota.used + needed > quota.limit:
         left = format_size(max(0, quota.limit - quota.used))
         raise HttpError(403, f"The bucket's quota leaves only {left}. Delete files, or ask an admin to raise it.")
@@ -231,7 +231,7 @@ async def rename(call: Call) -> Document:
         raise HttpError(400, 'A name cannot contain "/". To put this into another folder, use Move.')
     target = _new_name(call, is_folder) + ("/" if is_folder else "")
     version = version_of(call.optional("version") or "0")
-    if not call.is_confirmed and (question := await new_names.question(call.fs, top_folder(target), {source: target})):
+    if question := await new_names.question(call, {source: target}, call.text("parent")):
         return {"ask": question}
     return {"name": target, "left": await _move(call, source, version, target)}
 
@@ -247,7 +247,7 @@ async def move(call: Call) -> Document:
     if not folder.endswith("/"):
         raise HttpError(400, "Choose a bucket, or a folder in one.")
     targets = {name: _moved_name(name, folder) for name, _ in entries}
-    if not call.is_confirmed and (question := await new_names.question(call.fs, top_folder(folder), targets)):
+    if question := await new_names.question(call, targets, folder):
         return {"ask": question}
 
     async def one(name: str, version: int) -> None:

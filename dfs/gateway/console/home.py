@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import NamedTuple
 
 from dfs.client.admin.users import principal_of
+from dfs.client.api import Client
+from dfs.client.errors import PermissionDenied
 from dfs.gateway.console.call import Call, Document
 from dfs.protocol.messages import Action, Right
 from dfs.protocol.messages.folders import quota_bytes, top_folder
@@ -19,13 +22,13 @@ class Quota(NamedTuple):
     limit: int
 
 
-def _folder_of(prefix: str) -> str:
+def folder_of(prefix: str) -> str:
     return prefix[: prefix.rfind("/") + 1]
 
 
 def home_of(user: Principal) -> str:
     """The folder that holds all that the user may list, if the rights name one.  Otherwise it is "", the top."""
-    folders = sorted(map(_folder_of, user.visible.shown))
+    folders = sorted(map(folder_of, user.visible.shown))
     return folders[0] if folders and all(each.startswith(folders[0]) for each in folders) else ""
 
 
@@ -40,24 +43,37 @@ def _may_in(user: Principal, right: Right, folder: str) -> bool:
     """Whether the user has a right to some names in this folder, and not only to names in its subfolders."""
     rules = (rule for rule in user.layers[0].active if rule.actions & right.value and not rule.denies)
     begins_here = any(
-        rule.statement.is_negated or folder.startswith(_folder_of(pattern.beginning))
+        rule.statement.is_negated or folder.startswith(folder_of(pattern.beginning))
         for rule in rules
         for pattern in rule.patterns
     )
     return user.admin or (begins_here and user.allows(right.value, Below(folder)))
 
 
-async def quota_of(call: Call, bucket: str) -> Quota | None:
-    """The quota of a bucket, if it has one.  Ask only for a user who may list the bucket, or write in it.
+async def settings_reader(call: Call, folder: str) -> Client:
+    """The client that reads what binds the user's files in a folder: the quota, public access and expiry rules.
 
-    The gateway asks as itself, because the cluster lists the usage only for those who may list the whole bucket.  A
-    writer learns nothing new: the cluster's refusal of a large file has the same numbers.
+    The cluster tells these only to those who may list the whole bucket.  So for a user who works in a part of it, the
+    gateway asks as itself.
     """
-    fs = await call.services.client()
-    usage = await anext(fs.folders.usage(bucket), None) if bucket else None
-    if usage is None or usage.quota is None:
-        return None
-    return Quota(quota_bytes(usage.bytes, usage.past), usage.quota)
+    bucket = top_folder(folder)
+    user = await principal_of(call.fs.users)
+    if bucket and not user.may(Right.LIST, bucket) and _may_in(user, Right.WRITE, folder):
+        with suppress(PermissionDenied):
+            await call.fs.folders.exists(folder)  # only the cluster knows the denials of the bucket's policy
+            return await call.services.client()
+    return call.fs
+
+
+async def quota_of(call: Call, folder: str) -> Quota | None:
+    """The quota of a folder's bucket, if it has one and the user may know it."""
+    if bucket := top_folder(folder):
+        fs = await settings_reader(call, folder)
+        with suppress(PermissionDenied):
+            async for usage in fs.folders.usage(bucket):
+                if usage.quota is not None:
+                    return Quota(quota_bytes(usage.bytes, usage.past), usage.quota)
+    return None
 
 
 async def rights_in(call: Call) -> Document:
@@ -76,5 +92,5 @@ async def rights_in(call: Call) -> Document:
     may["publish"] = user.allows(Action.PUT_PUBLIC.value, bucket) if bucket else user.is_granted(Action.PUT_PUBLIC)
     may["settings"] = bool(bucket) and user.may(Right.LIST, bucket)
 
-    quota = await quota_of(call, bucket) if may["settings"] or may["write"] else None
+    quota = await quota_of(call, folder)
     return {"may": may, "quota": quota and quota._asdict()}

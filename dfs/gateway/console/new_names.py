@@ -7,7 +7,10 @@ from contextlib import suppress
 
 from dfs.client.api import Client
 from dfs.client.errors import PermissionDenied
+from dfs.gateway.console.call import Call
+from dfs.gateway.console.home import settings_reader
 from dfs.protocol.messages import Right
+from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.units import format_duration
 
 RENAMED_BUCKET = (
@@ -18,16 +21,21 @@ RENAMED_BUCKET = (
 PUBLIC_RIGHTS = {Right.READ: "read", Right.LIST: "list", Right.WRITE: "replace", Right.DELETE: "delete"}
 
 
-async def question(fs: Client, bucket: str, new_names: Mapping[str, str]) -> str:
-    """What the user must confirm before entries get new names in this bucket, or "" if there is nothing.
+async def question(call: Call, new_names: Mapping[str, str], folder: str) -> str:
+    """What the user must still confirm before entries get new names in this folder, or "" if there is nothing.
 
     :param new_names: by the former names.  Those of folders end in a slash.
     """
-    if not bucket:
+    if call.is_confirmed:
         return ""
-    warnings = [await _public_warning(fs, new_names), await _expiry_warning(fs, bucket, new_names)]
-    if bucket in new_names.values():
-        warnings.append(RENAMED_BUCKET)
+    fs = await settings_reader(call, folder)
+    buckets = {top_folder(name) for name in new_names.values()} - {""}
+
+    warnings = await _public_warnings(fs, new_names)
+    for bucket in buckets:
+        warnings.append(await _expiry_warning(fs, bucket, new_names))
+        if bucket in new_names.values():
+            warnings.append(RENAMED_BUCKET)
     return " ".join(filter(None, warnings))
 
 
@@ -37,22 +45,21 @@ def _enters(prefix: str, old: str, new: str) -> bool:
     return not old.startswith(prefix) and (holds_prefix or new.startswith(prefix))
 
 
-async def _public_warning(fs: Client, new_names: Mapping[str, str]) -> str:
+async def _public_warnings(fs: Client, new_names: Mapping[str, str]) -> list[str]:
+    """A sentence for each public prefix under which anyone could do more with the files than before."""
     rules = await fs.users.public()
 
     def is_granted(right: Right, name: str) -> bool:
         return any(rule.rights & right and name.startswith(rule.prefix) for rule in rules)
 
+    warnings = []
     for rule in rules:
         entering = [old for old, new in new_names.items() if _enters(rule.prefix, old, new)]
-        gained = [
-            word
-            for right, word in PUBLIC_RIGHTS.items()
-            if rule.rights & right and not all(is_granted(right, old) for old in entering)
-        ]
-        if gained:
-            return f"{rule.prefix} is public. Without a key, anyone may do this to the files: {', '.join(gained)}."
-    return ""
+        rights = [right for right in PUBLIC_RIGHTS if rule.rights & right]
+        if not all(is_granted(right, old) for right in rights for old in entering):
+            verbs = ", ".join(PUBLIC_RIGHTS[right] for right in rights)
+            warnings.append(f"{rule.prefix} is public. Without a key, anyone may do this to its files: {verbs}.")
+    return warnings
 
 
 async def _expiry_warning(fs: Client, bucket: str, new_names: Mapping[str, str]) -> str:

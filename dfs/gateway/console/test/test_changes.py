@@ -58,12 +58,25 @@ class RenameTests(ChangeCase):
         renaming = self.call("POST rename", source="box/private/", parent="box/", name="pub")
         self.assertIn("box/pub/2023/ is public.", renaming["ask"])
         self.assertIn("files: read.", self.call("POST move", files=self.shown("box/private/"), to="box/web/")["ask"])
-        opening = self.call("POST move", files=self.shown("box/web/in/"), to="box/web/up/")
-        self.assertIn("files: list, replace, delete.", opening["ask"])
+        for folder in "box/web/in/", "box/private/":
+            opening = self.call("POST move", files=self.shown(folder), to="box/web/up/")
+            self.assertIn("files: read, list, replace, delete.", opening["ask"])
         self.assertEqual(self.contents(), before)
 
         self.assertEqual(self.reasons("POST move", files=self.shown("box/web/in/"), to="box/pub/2023/"), {})
         self.assertEqual(self.call("POST rename", source="box/web/b", parent="box/web/", name="d")["name"], "box/web/d")
+
+    def test_user_of_one_folder_is_asked(self):
+        """She hears of the rules that would bind her files, although she may not list the bucket's settings."""
+        self.store("box/anna/tax/a")
+        self.cluster.run(self.fs.users.set_public("box/anna/web/", Right.READ))
+        self.cluster.run(self.fs.folders.set_expiry("box/", [ExpiryRule("box/anna/logs/", 30 * DAY_MS)]))
+        anna = self.user_with(Right.ALL, "box/anna/")
+        for name, words in ("web", "box/anna/web/ is public"), ("logs", "older than 30 d"):
+            renaming = self.call("POST rename", by=anna, source="box/anna/tax/", parent="box/anna/", name=name)
+            self.assertIn(words, renaming["ask"])
+            moving = self.call("POST move", by=anna, files=self.shown("box/anna/tax/"), to=f"box/anna/{name}/")
+            self.assertIn(words, moving["ask"])
 
     def test_replaced_meanwhile(self):
         """A rename, and so its Undo, leaves a file alone that has taken the name of the one that the user saw."""
