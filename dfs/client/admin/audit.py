@@ -80,9 +80,10 @@ class AuditReader:
         if not spans:
             return
 
-        furthest, span = max(spans, key=lambda each: (each[1].end, each[1].gap))
+        spans.sort(key=lambda each: (each[1].end, each[1].gap), reverse=True)
+        _, span = spans[0]
         in_tables = range(span.start, span.end)
-        sources = [self._changes(furthest, span)]
+        sources = [self._changes([member for member, _ in spans], span)]
         for member in members:
             if member.name not in self._failed:
                 sources += [self._file(member, of_refusals, in_tables) for of_refusals in (False, True)]
@@ -127,8 +128,12 @@ class AuditReader:
         assert isinstance(page, m.AuditedChangePage)
         return page
 
-    async def _changes(self, member: m.MetaMember, span: m.AuditedChangePage) -> AsyncIterator[Line]:
-        """Yield the audit lines of the changes in a member's tables, up to the end of the ``span`` that it reported."""
+    async def _changes(self, members: Sequence[m.MetaMember], span: m.AuditedChangePage) -> AsyncIterator[Line]:
+        """Yield the audit lines of the changes in the tables, up to the end of the first member's ``span``.
+
+        If a member fails, the next one goes on.  A change has the same position in the tables of all.
+        """
+        member, *others = members
         position = 0
         previous: datetime | None = None
         while position < span.end:
@@ -136,7 +141,10 @@ class AuditReader:
                 page = await self._page(member, position)
             except DFSError as error:
                 self._miss(member, error)
-                return
+                if not others:
+                    return
+                member, *others = others
+                continue
             if not page.changes:
                 break
 

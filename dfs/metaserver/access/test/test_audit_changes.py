@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from twisted.internet.defer import CancelledError, Deferred, gatherResults
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.admin.audit import GapKind
+from dfs.client.admin.audit import AuditReader, GapKind
 from dfs.client.api import connect
 from dfs.metaserver.access import audit_changes
 from dfs.metaserver.apply import commands
@@ -288,6 +288,23 @@ class SurvivalTests(ChangeCase):
             now = datetime.fromtimestamp(self.services().wall_ms() / 1000, UTC)
             self.lines(since=ago and now - timedelta(seconds=ago))
             self.assertEqual([gap.member for gap in self.gaps], missed)
+
+    def test_member_dies_while_read(self):
+        """If the member whose tables are being read dies, another one gives the changes."""
+        self.upload(*"abc")
+        self.world.run(1.0)  # in which all members apply them
+        page = AuditReader._page
+        crashed = []
+
+        def crash_first(reader, member, position):
+            if position == 0 and not crashed:
+                crashed.append(member.name)
+                self.cluster.meta[member.name].crash()
+            return page(reader, member, position)
+
+        self.patch(AuditReader, "_page", crash_first)
+        self.assertEqual([line["names"] for line in self.lines()], [["box/a"], ["box/b"], ["box/c"]])
+        self.assertEqual(len(crashed), 1)
 
     def test_rotation(self):
         """A file that has been rotated may have lost older lines."""
