@@ -14,9 +14,12 @@ from dfs.cli.serve import launcher
 launcher.EXIT_TIMEOUT, launcher.RELEASE_TIMEOUT, launcher.SHARED_MODULES = float(sys.argv[1]), 0.05, ()
 link = launcher.Launcher(1, 1, None)
 signal.signal(signal.SIGTERM, lambda *_: exec(sys.argv[2]))
+woken, wake = os.pipe()
+os.set_blocking(wake, False)
+signal.set_wakeup_fd(wake)  # signal.pause() would miss a signal that comes just before it
 print(flush=True)
 while True:
-    signal.pause()
+    os.read(woken, 1)
 """
 
 ARENAS = """
