@@ -90,13 +90,14 @@ async def check_upload(call: Call) -> None:
     """
     name = call.text("name")
     needed = argument(call.arguments, "size", int)
-    if not (await principal_of(call.fs.users)).may(Right.WRITE, name):
+    user = await principal_of(call.fs.users)
+    if not user.may(Right.WRITE, name):
         raise HttpError(403, "You may not write here. Ask an admin for the right.")
     with suppress(FileNotFound):
         needed -= (await call.fs.stat(name)).size
         if not argument(call.arguments, "replace", bool):
             raise HttpError(409, "This name is taken.")
-    quota = await home.quota_of(call, home.folder_of(name)) if needed > 0 else None
+    quota = await home.quota_of(call, user, home.folder_of(name)) if needed > 0 else None
     if quota and quota.used + needed > quota.limit:
         left = format_size(max(0, quota.limit - quota.used))
         raise HttpError(403, f"The bucket's quota leaves only {left}. Delete files, or ask an admin to raise it.")

@@ -50,14 +50,13 @@ def _may_in(user: Principal, right: Right, folder: str) -> bool:
     return user.admin or (begins_here and user.allows(right.value, Below(folder)))
 
 
-async def settings_reader(call: Call, folder: str) -> Client:
+async def settings_reader(call: Call, user: Principal, folder: str) -> Client:
     """The client that reads what binds the user's files in a folder: the quota, public access and expiry rules.
 
     The cluster tells these only to those who may list the whole bucket.  So for a user who works in a part of it, the
     gateway asks as itself.
     """
     bucket = top_folder(folder)
-    user = await principal_of(call.fs.users)
     if bucket and not user.may(Right.LIST, bucket) and _may_in(user, Right.WRITE, folder):
         with suppress(PermissionDenied):
             await call.fs.folders.exists(folder)  # only the cluster knows the denials of the bucket's policy
@@ -65,10 +64,10 @@ async def settings_reader(call: Call, folder: str) -> Client:
     return call.fs
 
 
-async def quota_of(call: Call, folder: str) -> Quota | None:
+async def quota_of(call: Call, user: Principal, folder: str) -> Quota | None:
     """The quota of a folder's bucket, if it has one and the user may know it."""
     if bucket := top_folder(folder):
-        fs = await settings_reader(call, folder)
+        fs = await settings_reader(call, user, folder)
         with suppress(PermissionDenied):
             async for usage in fs.folders.usage(bucket):
                 if usage.quota is not None:
@@ -92,5 +91,5 @@ async def rights_in(call: Call) -> Document:
     may["publish"] = user.allows(Action.PUT_PUBLIC.value, bucket) if bucket else user.is_granted(Action.PUT_PUBLIC)
     may["settings"] = bool(bucket) and user.may(Right.LIST, bucket)
 
-    quota = await quota_of(call, folder)
+    quota = await quota_of(call, user, folder)
     return {"may": may, "quota": quota and quota._asdict()}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import PermissionDenied
 from dfs.gateway.console.call import Call
@@ -28,7 +29,7 @@ async def question(call: Call, new_names: Mapping[str, str], folder: str) -> str
     """
     if call.is_confirmed:
         return ""
-    fs = await settings_reader(call, folder)
+    fs = await settings_reader(call, await principal_of(call.fs.users), folder)
     buckets = {top_folder(name) for name in new_names.values()} - {""}
 
     warnings = await _public_warnings(fs, new_names)
