@@ -155,6 +155,15 @@ class HomeTests(ConsoleCase):
         for by, folder in (reader, "box/anna/"), (anna, "box/"):
             self.assertIsNone(self.call("GET may", by=by, folder=folder)["quota"])
 
+    def test_quota_under_a_denial(self):
+        """A bucket's Deny hides the quota from her, although the gateway could read it."""
+        self.cluster.run(self.fs.folders.set_quota("box", 10))
+        anna = self.user_with(Right.ALL, "box/anna/")
+        self.assertIsNotNone(self.call("GET may", by=anna, folder="box/anna/")["quota"])
+        denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::box"}
+        self.s3.put_bucket_policy(Bucket="box", Policy=json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
+        self.assertIsNone(self.call("GET may", by=anna, folder="box/anna/")["quota"])
+
     def test_withheld(self):
         """The gateway tells her nothing of disks, mirrors and the owner's snapshots."""
         self.store("box/anna/a")
