@@ -29,7 +29,9 @@ async def question(call: Call, new_names: Mapping[str, str], folder: str) -> str
     """
     if call.is_confirmed:
         return ""
-    fs = await settings_reader(call, await principal_of(call.fs.users), folder)
+    user = await principal_of(call.fs.users)
+    may_write = all(user.may(Right.WRITE, name) for name in new_names.values())
+    fs = await settings_reader(call, user, folder) if may_write else call.fs  # so no question tells of others' rules
     buckets = {top_folder(name) for name in new_names.values()} - {""}
 
     warnings = await _public_warnings(fs, new_names)

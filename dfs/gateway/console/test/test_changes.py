@@ -78,6 +78,15 @@ class RenameTests(ChangeCase):
             moving = self.call("POST move", by=anna, files=self.shown("box/anna/tax/"), to=f"box/anna/{name}/")
             self.assertIn(words, moving["ask"])
 
+    def test_rules_out_of_reach(self):
+        """The question tells of no rule in a folder where the user may not write."""
+        self.store("box/anna/a")
+        self.cluster.run(self.fs.users.set_public("box/bob/unlisted/", Right.READ))
+        anna = self.user_with(Right.ALL, "box/anna")
+        self.assertNotIn(
+            b"unlisted", self.call("POST rename", 403, anna, source="box/anna/", parent="box/", name="bob")
+        )
+
     def test_replaced_meanwhile(self):
         """A rename, and so its Undo, leaves a file alone that has taken the name of the one that the user saw."""
         self.store("box/a")
