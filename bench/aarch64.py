@@ -7,8 +7,6 @@ It needs Debian's apt, micromamba, and Linux 6.7 or newer, where a user namespac
 is installed on the machine.  The kernel and its page size remain the host's, and nothing here tells of speed.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 The target is the stand-in of the tests.  It holds the file in memory twice, so a file of 2 GiB needs about 5 GiB.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import time

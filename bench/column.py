@@ -5,8 +5,6 @@ Prints a table of doc/performance.md.  The count is what crosses loopback in a n
 includes headers and the heartbeats of the servers.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from functools import partial

@@ -18,8 +18,6 @@ raises a count, so small growths add up until the check fails.  A growth is a fa
 something: then ``--accept-growth`` records it, and the commit quotes the printed lines and says what they buy.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -73,7 +71,7 @@ GROWTH_OF_CALLS = 1.05
 RARE = 0.2
 """A count below this, for each operation, depends on chance and is not checked."""
 
-Counts = dict[str, dict[str, float]]
+type Counts = dict[str, dict[str, float]]
 
 WATCHED: dict[str, tuple[type, tuple[str, ...]]] = {
     "sends": (SimulatedSocket, ("send",)),
@@ -283,7 +281,7 @@ async def log(cluster: SimulatedCluster, meter: Meter) -> Counts:
 
 def play(seed: int, meter: Meter) -> Counts:
     """Measure all operations with one seed, on four new clusters."""
-    found = Counts()
+    found: Counts = {}
     plain = ClusterSettings(chunk_size=CHUNK, scrubs_tables=False)  # the scrub is no operation's cost
     four = evolve(plain, chunk_servers=4)
     local = evolve(four, short_circuit=True)
@@ -335,7 +333,7 @@ def regressions(found: Counts, recorded: Counts) -> list[str]:
 
 def new_record(found: Counts, recorded: Counts, accepts_growth: bool) -> Counts:
     """Return the counts to record.  Only a count that is past its limit rises, and only with ``accepts_growth``."""
-    record = Counts()
+    record: Counts = {}
     for operation, counts in found.items():
         former = recorded.get(operation, counts)
         record[operation] = {}

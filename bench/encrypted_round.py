@@ -5,8 +5,6 @@ and the memory are those of the one process, with its start.  The target is the 
 file in memory twice.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import time

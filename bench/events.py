@@ -6,8 +6,6 @@
 The receiver is a process of its own that answers at once.  The exit code is 1 if an event is missing or out of order.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -3,8 +3,6 @@
 Prints a table of doc/performance.md, which describes the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import time

@@ -4,8 +4,6 @@ SeaweedFS. Needs root and FUSE.
 Prints the tables of doc/performance.md, which describes the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import filecmp
 import os

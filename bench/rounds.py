@@ -1,14 +1,12 @@
 """Measure several systems in alternating rounds, so that a change in the machine's speed hits all alike."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from statistics import median
 
-Figures = dict[str, dict[str, list[float]]]
+type Figures = dict[str, dict[str, list[float]]]
 """By row and column, a value for each round."""
 
 WARM_UP = 0.1

@@ -9,8 +9,6 @@ while its own is away, as behind a load balancer that drains a server.  The exit
 differs, or `dfs status` does not tell the versions.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

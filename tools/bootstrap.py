@@ -4,8 +4,6 @@ Berkeley DB is optional: its headers are installed where that works without a qu
 DFS_SETUP_APT=no leaves the system's packages alone.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -9,8 +9,6 @@ processes that fails runs once more at the end, alone.  If it passes then, it is
 as failed.  Logs are in .build/.
 """
 
-from __future__ import annotations
-
 import argparse
 import fnmatch
 import os

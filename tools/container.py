@@ -8,8 +8,6 @@ Only an empty folder ever gets another owner. A server leaves its address in the
 commands of `docker exec` run as the owner of that file.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import re
@@ -19,6 +17,21 @@ from collections.abc import Sequence
 from contextlib import chdir, suppress
 from pathlib import Path
 from typing import NoReturn
+
+lazy from dfs.cli.connect import settings_of
+lazy from dfs.cli.errors import UsageError
+lazy from dfs.cli.minio_command import CERTIFICATES, prepared_buckets, translate
+lazy from dfs.cli.minio_environment import BUCKETS, VOLUMES, read_variables
+lazy from dfs.cli.parse import parse
+lazy from dfs.client import logins
+lazy from dfs.protocol.security.logins import FIRST_USER_KEY
+lazy from dfs.runtime.disk_names import BESIDE_MINIO, DISK_FILE
+lazy from dfs.runtime.errors import CommandFailed, SettingError
+lazy from dfs.runtime.options import DISK_KEY_FILE
+lazy from dfs.serve import mounts, volumes
+lazy from dfs.serve.mounts import file_system_of
+lazy from dfs.serve.system import MINIO_FOLDER
+lazy from dfs.serve.volumes import BITNAMI
 
 SHARED_MEMORY = Path("/dev/shm")  # writable with a read-only root too
 GATEWAY = SHARED_MEMORY / "dfs-gateway"
@@ -49,7 +62,7 @@ this volume holds a cluster of dfs 0.2.0, which `dfs serve` cannot run. Nothing 
          sh -c '{copy_out}'
   3. Start this image with a new volume, and store the files there with `dfs sync files dfs:`.
 Keep this volume until you have checked the files. Add the users again, because they are not copied."""
-Owner = tuple[int, int]
+type Owner = tuple[int, int]
 
 
 def owner_of(path: Path) -> Owner:
@@ -68,8 +81,6 @@ def choose_owner(folders: Sequence[Path], default: Owner) -> Owner:
     """Choose the user that the server runs as: the owner of the stored data, or else that of a volume.  Empty volumes
     are given to this user.
     """
-    from dfs.serve.mounts import file_system_of
-
     keys = [key for folder in folders if os.path.exists(key := folder / "cluster.key")]
     volumes = [next(filter(os.path.exists, (folder, *folder.parents))) for folder in folders]
     # A mistyped path must not make it root, which could store the files in the container itself.
@@ -100,8 +111,6 @@ def refuse_local_cluster() -> None:
 
 
 def has_disk(folder: str) -> bool:
-    from dfs.runtime.disk_names import DISK_FILE
-
     return os.path.exists(f"{folder}/{DISK_FILE}")
 
 
@@ -109,8 +118,6 @@ def unnamed_disks() -> list[str]:
     """Choose the disks if the command names none.  Volumes at the usual paths are used if they have the data, or if the
     default disk would vanish with the container.
     """
-    from dfs.serve import mounts, volumes
-
     if has_disk(DEFAULT_DISK):
         return [DEFAULT_DISK]
     bitnami = [volumes.BITNAMI] if mounts.file_system_of(volumes.BITNAMI).mount != "/" else []
@@ -124,19 +131,12 @@ def disk_in(volume: str) -> str:
     """Return the path of the disk in a volume.  That is a folder in it after a move from MinIO, or beside bucket
     folders that were prepared for MinIO; otherwise the volume itself.
     """
-    from dfs.cli.minio_command import prepared_buckets
-    from dfs.runtime.disk_names import BESIDE_MINIO
-
     inner = f"{volume}/{BESIDE_MINIO}"
     return inner if os.path.isdir(inner) or prepared_buckets(volume) is not None else volume
 
 
 def ask_for_buckets(folders: Sequence[str]) -> None:
     """Have the server create a bucket for each empty folder that was prepared for MinIO beside these disks."""
-    from dfs.cli.minio_command import prepared_buckets
-    from dfs.cli.minio_environment import BUCKETS
-    from dfs.runtime.disk_names import BESIDE_MINIO
-
     volumes = [os.path.dirname(each) for each in folders if os.path.basename(each) == BESIDE_MINIO]
     if names := ",".join(name for volume in volumes for name in prepared_buckets(volume) or ()):
         print(f"dfs: the empty folders in {volumes[0]} are added to {BUCKETS}: {names}", file=sys.stderr)
@@ -149,9 +149,6 @@ def minio_folder() -> str:
 
 
 def refuse_minio_data(folders: Sequence[str]) -> None:
-    from dfs.runtime.disk_names import BESIDE_MINIO
-    from dfs.serve.system import MINIO_FOLDER
-
     if all(os.path.isdir(f"{folder}/{MINIO_FOLDER}") for folder in folders):
         refuse(MOVE.format(first=folders[0], hidden=" ".join(f"{folder}/{BESIDE_MINIO}" for folder in folders)))
 
@@ -160,9 +157,6 @@ def adopt_variables() -> None:
     """Replace MinIO's environment variables by their resolved values, including those from MinIO's file of variables.
     The user that serves may be unable to read that file, and would let it win over what is added here.
     """
-    from dfs.cli.errors import UsageError
-    from dfs.cli.minio_environment import read_variables
-
     try:
         with chdir(minio_folder()):
             variables = read_variables(os.environ)
@@ -183,10 +177,6 @@ def from_minio(argv: list[str]) -> list[str]:
 
     :param argv: what follows `minio server`.
     """
-    from dfs.cli.errors import UsageError
-    from dfs.cli.minio_command import CERTIFICATES, translate
-    from dfs.cli.minio_environment import VOLUMES
-
     for path in filter(os.path.exists, MINIO_CERTIFICATES):
         refuse(f"MinIO would serve HTTPS with {path}; {CERTIFICATES}")
     adopt_variables()
@@ -234,10 +224,6 @@ def read_command(argv: list[str]) -> tuple[list[str], list[Path], str]:
     """
     if argv[:1] != ["serve"] or not {"-h", "--help"}.isdisjoint(argv):
         return argv, [], ""
-    from dfs.cli.errors import UsageError
-    from dfs.cli.parse import parse
-    from dfs.serve.volumes import BITNAMI
-
     adopt_variables()
     for is_named in (True, False):
         with suppress(UsageError):  # the real command prints it
@@ -277,11 +263,6 @@ def find_writable_folders() -> None:
 
 def has_disk_key(argv: list[str]) -> bool:
     """Whether the server that these arguments start has a disk key."""
-    from dfs.cli.connect import settings_of
-    from dfs.cli.parse import parse
-    from dfs.runtime.errors import CommandFailed, SettingError
-    from dfs.runtime.options import DISK_KEY_FILE
-
     try:
         return bool(settings_of(parse(argv))[DISK_KEY_FILE])
     except CommandFailed, SettingError:  # the real command prints it
@@ -292,10 +273,6 @@ def keep_login_in_memory() -> None:
     """Make SETTINGS, and delete the logins of admin that earlier starts have saved in the home folder.  That is on a
     volume, where a login would give a thief what the disk key hides.
     """
-    from dfs.client import logins
-    from dfs.protocol.security.logins import FIRST_USER_KEY
-    from dfs.runtime.errors import SettingError
-
     SETTINGS.mkdir(mode=0o700, exist_ok=True)
     for path in Path(logins.path_of(b"")).parent.glob("*.login"):
         with suppress(SettingError):  # a damaged file is no login

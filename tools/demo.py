@@ -3,8 +3,6 @@
 The demo types the commands that an owner would type, and compares every byte after each blow.
 """
 
-from __future__ import annotations
-
 import filecmp
 import json
 import os

@@ -12,8 +12,6 @@ tools/engine.sh if the machine has none.
 The tests of the other S3 clients install those themselves (dfs/gateway/test/clients/installed.py).
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import os

@@ -7,8 +7,6 @@ A test names its lines (``S07``, ``R13 to R18``) in its docstring, a text script
 A scenario of the simulator has one line, and the docstring of its script may name more.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

@@ -4,8 +4,6 @@ Test modules are found by where they lie, so a new one needs no entry here.  `ma
 `make test-rest` all that is left.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import shutil

@@ -13,8 +13,6 @@ Rows are kept in .build/hunt/ as they are found, so that a
 hunt that was ended goes on with ``--resume``.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil
@@ -131,7 +129,7 @@ def all_scenarios(tree: Path, seeds: int) -> Iterable[Sequence[str]]:
     return (("--scenario", line) for line in lines.split())
 
 
-Layers = dict[str, Callable[[Path, int], str]]
+type Layers = dict[str, Callable[[Path, int], str]]
 
 CORE: Layers = {
     "scripts": by_test("dfs.raft.core.test.test_scripts"),

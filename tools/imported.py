@@ -6,8 +6,6 @@ once for several bugs; the fork that tries one forgets the files that its patch 
 or not, and imports these anew.
 """
 
-from __future__ import annotations
-
 import builtins
 import contextlib
 import importlib

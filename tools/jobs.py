@@ -5,8 +5,6 @@ begin in the order in which they are given.  When nothing is left to compute, th
 places too.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import tempfile

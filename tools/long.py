@@ -7,8 +7,6 @@ Stages run one after the other, each a command of its own that can be repeated b
 .build/long/.  A line a stage tells what was tried and how long it took; the last line says `N passed, N failed`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -27,7 +25,7 @@ TIMEOUT = 6 * 3600.0  # seconds, one command
 FULL_DISKS = "bench.lab.full_disks.AllCombinations"
 FULL_DISKS_TIMEOUT = 1800.0  # one of its tests
 LAST_LINE = re.compile(r"(\d+) passed, (\d+) failed")
-Count = tuple[int, int, str]
+type Count = tuple[int, int, str]
 """Passed, failed, and a word on what was tried."""
 
 

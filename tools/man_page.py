@@ -1,7 +1,5 @@
 """Write doc/reference/dfs.1, the man page of the `dfs` command, from its parsers: `make docs` runs this."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Iterable, Iterator

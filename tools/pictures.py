@@ -4,8 +4,6 @@ It runs a real `dfs serve` on five ext4 images, stores some files, and then unmo
 of its own, with an empty /mnt, the host name `nas` and no network.  So the pictures show nothing of this machine.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

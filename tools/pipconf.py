@@ -4,8 +4,6 @@ Order, later wins: the machine's files, the user's, the file of PIP_CONFIG_FILE,
 PIP_* variables (pip's user guide, "Configuration").  Standard library only.
 """
 
-from __future__ import annotations
-
 import configparser
 import os
 from pathlib import Path

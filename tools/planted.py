@@ -6,8 +6,6 @@ run and fail in the patched copy: an import that fails, a hang, a test that is n
 applies proves nothing and fails here.  The copy holds the working tree's files as git sees them.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,9 +1,8 @@
 """Write doc/reference/python.md from the signatures and docstrings of the API: `make docs` runs this."""
 
-from __future__ import annotations
-
 import inspect
 import re
+from annotationlib import Format
 from collections import ChainMap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -146,7 +145,7 @@ def prose(thing: Any) -> Iterator[str]:
 
 def call(name: str, function: Any, remark: str = "") -> str:
     """The heading, signature and docstring of one function."""
-    signature = inspect.signature(function)
+    signature = inspect.signature(function, annotation_format=Format.STRING)
     given = [each.replace(annotation=each.empty) for each in signature.parameters.values() if each.name != "self"]
     shown = re.sub(r"<function [^=]*?>(?=[,)])|<class [^>]*>", "...", str(inspect.Signature(given)))
     result = re.sub(r"\b(?:m|builtins)\.", "", signature.return_annotation).replace("Self", "Client")
@@ -168,7 +167,8 @@ def remark_on(cls: type, name: str) -> str:
     if cls is OutputFile:
         return " (only in `blocking`)"
     method = getattr(cls, name)
-    is_plain = not inspect.iscoroutinefunction(method) and "AsyncIterator" not in method.__annotations__["return"]
+    result = inspect.signature(method, annotation_format=Format.STRING).return_annotation
+    is_plain = not inspect.iscoroutinefunction(method) and "AsyncIterator" not in result
     if wrapper := ASYNCIO_CLASSES.get(cls):
         remarks = ["only in `api`"] * (not hasattr(wrapper, name)) + ["not awaited"] * is_plain
         return f" ({', '.join(remarks)})" if remarks else ""

@@ -8,8 +8,6 @@ errors: code, what the caller may do, exit code, meaning.  limits: the bounds of
 records, commands: what the tables of a metadata server and the payloads of its log hold, field by field.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from typing import Any

@@ -9,8 +9,6 @@ amd64, arm64   the image, as a file for `docker load`; needs Docker, and qemu in
 .github/workflows/release.yml runs this on a tag, and uploads the files.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import importlib.metadata

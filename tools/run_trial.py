@@ -4,8 +4,6 @@ Trial's own machinery loads and runs them (its clean-up checks too); only the re
 line is ``{"done": N}``: where it is missing, the run died.  What tests print goes to stdout.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

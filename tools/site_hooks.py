@@ -1,7 +1,5 @@
 """MkDocs hooks that let the site be built from pages which are written to be read in the repository."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from typing import Any

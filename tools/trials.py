@@ -4,8 +4,6 @@ Imports take longer than most modules of tests.  So this process imports the lib
 fork has them already.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import gc

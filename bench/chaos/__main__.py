@@ -1,7 +1,5 @@
 """Machines of `dfs serve` under random faults.  Exit code 1 for any violation, and 2 if it cannot run here."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import signal

@@ -10,8 +10,6 @@ A read from a snapshot counts as a read at the time when the snapshot was taken.
 counts as one from the source; it is made only after the last change.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
@@ -31,7 +29,7 @@ OF_FILES = {Act.UPLOAD: Kind.UPLOAD, Act.READ: Kind.READ, Act.DELETE: Kind.DELET
 REFUSALS = (Act.PUT_DAMAGED, Act.ERASE)
 """A run must have seen each of these refused, and each other act and an erasure done."""
 
-Versions = tuple[str, ...]
+type Versions = tuple[str, ...]
 
 
 @frozen

@@ -8,8 +8,6 @@ same few names, which change every EPOCH seconds after START, so that the histor
 called ``READ_BACK`` reads everything once instead.  An answer that no fault explains ends a client with a traceback.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Three machines of `dfs serve` with two encrypted disks each, and a mirror to a second cluster."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -6,8 +6,6 @@ cluster is whole, and a passing fault strikes while the cluster deals with it.  
 and the lengths; the timing is the machine's.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
@@ -26,7 +24,7 @@ from dfs.runtime.disk_names import CHUNKS, METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.test.harness import require
 
-Undo = Callable[[], object]
+type Undo = Callable[[], object]
 MAX_FAULT_SECONDS = 10.0
 """Seconds of a passing fault, at most.  The longer ones outlast DFS_DEAD_AFTER."""
 SHOWN_LINES = 4

@@ -1,7 +1,5 @@
 """The journal of a chaos client: one JSON line for each operation, with its answer."""
 
-from __future__ import annotations
-
 import enum
 import json
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Injects bit rot: flips bits in files on a disk."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """A short run of the chaos."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from subprocess import CompletedProcess
 

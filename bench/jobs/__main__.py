@@ -4,8 +4,6 @@ It needs root, FUSE, a C compiler and `tc`, and minio, weed, mc and rclone on th
 too.  --scale multiplies the 2,000 small files.  doc/internals/benchmarks.md describes the method.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 dfs has `dfs mirror` and `dfs import`.  The peers have rclone and mc.  The other server is a MinIO on the fast disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How long a system takes to heal a replaced disk that had small files.  The time until it begins is not counted."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Jobs on large objects, and the care of a restic repository."""
 
-from __future__ import annotations
-
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -7,8 +7,6 @@ a time, by boto3 or by the blocking client.  `cat` takes all at once, by fsspec.
 because it also runs in another installation of dfs.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Jobs on a tree of small files.  Those that only read share one bucket, which is filled once."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

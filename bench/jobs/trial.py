@@ -1,7 +1,5 @@
 """One system under test: how it is filled, and how a job on it is timed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """`dfs serve` on the hosts of the laboratory, with ext4 on loop devices."""
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster set up as doc/by-hand.md says: metadata on hosts 1 to 3, chunks on 1 to 4, the client on 5."""
 
-from __future__ import annotations
-
 import filecmp
 import json
 import os

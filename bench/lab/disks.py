@@ -1,7 +1,5 @@
 """A real file system on a loop device, with the faults that a test can inflict on it."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

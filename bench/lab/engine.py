@@ -2,8 +2,6 @@
 tools/engine.sh starts.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -5,8 +5,6 @@ After each way it must read and delete, also after SIGKILL, and take uploads aga
 their combinations, which takes about half an hour.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

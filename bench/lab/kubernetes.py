@@ -1,7 +1,5 @@
 """Tests the Helm chart on a real kubelet, which tools/kube.sh starts.  It is a step of a release: `make kubernetes`."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event

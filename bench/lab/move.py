@@ -5,8 +5,6 @@
 test_move.py has the small form.  The commands are those of doc/from-minio.md.
 """
 
-from __future__ import annotations
-
 import contextlib  # trial takes a name `suppress` in this module for its own
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Five hosts and the links between them.  Every interface is in a namespace made here: no packet can leave."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -16,8 +16,6 @@ retries.  Each reboot prints one line of JSON:
 ``test_reboots`` has a short form.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -25,6 +23,8 @@ import random
 import threading
 import time
 from typing import Any
+
+lazy from botocore.exceptions import BotoCoreError, ClientError
 
 from bench.lab.case import LabCase
 from bench.lab.network import HOSTS, address
@@ -56,8 +56,6 @@ class Writer:
         self._thread.start()
 
     def _run(self) -> None:
-        from botocore.exceptions import BotoCoreError, ClientError
-
         draw = random.Random(len(self._stored))
         while not self._stopping.wait(INTERVAL):
             for request in (self._put, self._get):

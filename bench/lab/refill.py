@@ -7,8 +7,6 @@ One chunk server dies, and the only one that can take its pieces lies on an emul
 folder.  Bytes per busy second of the emulated disk hold on a loaded machine too; bytes per second of wall time do not.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

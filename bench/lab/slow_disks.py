@@ -9,8 +9,6 @@
 ``test_slow_disks`` has a short form of each.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -9,8 +9,6 @@ before = disk.counts()
 seeks = (disk.counts() - before).read_seeks
 """
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 import os

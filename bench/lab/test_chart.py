@@ -4,8 +4,6 @@ The real kubelet of kubernetes.py takes too long for every run. Here the test pl
 host name, an address, volumes, variables and /etc/hosts, and asks the probes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

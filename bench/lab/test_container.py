@@ -1,7 +1,5 @@
 """The image on a real engine.  It is one story, because the build takes most of the time."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

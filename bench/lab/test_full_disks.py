@@ -1,7 +1,5 @@
 """Full disks under `dfs serve`: each way to fill them, each number of disks and each store at least once."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

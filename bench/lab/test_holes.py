@@ -1,7 +1,5 @@
 """The space of removed records on real file systems that are full to their last block, and after a power cut."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

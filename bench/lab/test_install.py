@@ -7,8 +7,6 @@ which can take its time or fail, as a drive does that spins up.
 It is one test, because two containers that run at once would share a control group.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

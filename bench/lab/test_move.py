@@ -1,7 +1,5 @@
 """The guide's answer for disks without room for a second copy, on a real MinIO."""
 
-from __future__ import annotations
-
 from bench.lab import move
 
 

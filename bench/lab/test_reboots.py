@@ -1,7 +1,5 @@
 """The reboot of one of three machines of `dfs serve`."""
 
-from __future__ import annotations
-
 from bench.lab import reboots
 
 

@@ -3,8 +3,6 @@
 An S3 client on a host of its own writes and verifies all the time.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

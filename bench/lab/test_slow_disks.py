@@ -1,7 +1,5 @@
 """Disks that stall, sleep or are slow, under `dfs serve`."""
 
-from __future__ import annotations
-
 from bench.lab import slow_disks
 from dfs.runtime.disk_names import disk_of
 

@@ -1,7 +1,5 @@
 """The emulated spinning disk keeps its bytes, and counts what a real one would pay for."""
 
-from __future__ import annotations
-
 import os
 import random
 from contextlib import ExitStack

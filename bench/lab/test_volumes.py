@@ -1,7 +1,5 @@
 """`dfs serve` on bind mounts, as a container gets the disks of its host."""
 
-from __future__ import annotations
-
 import os
 import shlex
 

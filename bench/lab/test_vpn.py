@@ -1,7 +1,5 @@
 """Three homes behind a VPN: the default route of each host leads nowhere, and the others are 60 ms away."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

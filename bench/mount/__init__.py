@@ -2,8 +2,6 @@
 ``samba`` measures the network drive.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

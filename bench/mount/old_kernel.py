@@ -6,8 +6,6 @@ Without a command it runs the mount's tests.  The guest is an ordinary process. 
 writes to its own memory, and has no network but its own loopback.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

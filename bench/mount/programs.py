@@ -3,8 +3,6 @@
 python -m bench.mount.programs
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

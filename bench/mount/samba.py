@@ -3,8 +3,6 @@
 Samba on a local folder is measured too: it shows what smbd and smbclient cost without dfs.
 """
 
-from __future__ import annotations
-
 import argparse
 import filecmp
 import os
@@ -21,7 +19,7 @@ from bench.sides.side import enter_own_network, installed
 from dfs.test.harness import require
 from dfs.test.harness.samba import Drive
 
-Write = Callable[[Path, str], None]
+type Write = Callable[[Path, str], None]
 """Copies a local folder to a new folder of this name."""
 
 

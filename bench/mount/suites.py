@@ -6,8 +6,6 @@ Each path is that of the built program.  pjdfstest (pjd/pjdfstest) lies beside i
 look for it; fsx is part of xfstests.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

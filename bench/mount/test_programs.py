@@ -1,7 +1,5 @@
 """The mount under real programs, and on an older Linux."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

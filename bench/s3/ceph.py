@@ -5,8 +5,6 @@
 It fails when a test fails that KNOWN does not list.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Prints a table of doc/performance.md.  doc/internals/benchmarks.md describes the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

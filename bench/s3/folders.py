@@ -1,7 +1,5 @@
 """A folder that is stored and read back by each system's own command: `dfs put -r` and `dfs get -r`, or `mc cp -r`."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -4,8 +4,6 @@ The system stores 2+2 on four disks.  It is stopped, its last disk is emptied, a
 of the heal runs alone, and the second beside the GETs.  The time until healing begins is not counted.
 """
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Callable

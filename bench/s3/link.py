@@ -1,7 +1,5 @@
 """An emulated link between the client and the S3 ports, in the benchmark's own network namespace."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 

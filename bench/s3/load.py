@@ -1,7 +1,5 @@
 """An S3 client that costs little: requests are signed beforehand, and sent over plain sockets.  It compares bodies."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 It needs root, FUSE, a C compiler and `tc`, and `minio`, `rclone` and `mc` on the PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Sequence
 from itertools import chain

@@ -4,8 +4,6 @@ It fails if they differ in a way that doc/from-minio.md does not explain.  It ne
 measures what ten statements cost.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -1,7 +1,5 @@
 """Uploads by the programs that people use, each at its defaults."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

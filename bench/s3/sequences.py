@@ -4,8 +4,6 @@ A sequence ends once a bucket holds something else than the model.  So there is 
 which MinIO's does.  It fails if dfs differs at all, or MinIO in a way that doc/from-minio.md does not explain.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """A cluster with a gateway for HTTP and HTTPS."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

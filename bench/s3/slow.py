@@ -7,8 +7,6 @@ The first sends 300 uploads at 64 KiB/s and 50 that stall, and meanwhile times a
 request does, if the kernel kills a process, or if an upload has other bytes than were sent.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """Large objects that are stored and read back in three ways.  On fast links they show whether all disks are busy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import frozen

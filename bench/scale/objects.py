@@ -9,8 +9,6 @@ stores are kept, and another run goes on where this one ended.  With --copy, Min
 S3.  The files of the others are copied on its disks in the order of their names, which favours its listing.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

@@ -8,8 +8,6 @@ The tables take about 8 GiB for each member, below TMPDIR.  With the members' re
 sparse file under a loop device can pretend that, because reserves are not written.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import signal

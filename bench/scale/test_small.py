@@ -10,7 +10,7 @@ class SmallTests(SynchronousTestCase):
     def test_objects(self):
         """A second run finds the objects of the first, and its listing has them all."""
         try:
-            from bench.scale import objects
+            from bench.scale import objects  # noqa: PLC0415 - the library may be missing
         except ImportError as error:
             raise SkipTest(str(error)) from None
         words = ["--only", "dfs", "--sizes", "1100", "--requests", "16", "--folder", self.mktemp()]
@@ -22,7 +22,7 @@ class SmallTests(SynchronousTestCase):
     def test_tables(self):
         """The filled tables are served, and a lost member gets them."""
         try:
-            from bench.scale import tables
+            from bench.scale import tables  # noqa: PLC0415 - the library may be missing
         except ImportError as error:
             raise SkipTest(str(error)) from None
         with redirect_stdout(StringIO()) as out:

@@ -6,8 +6,6 @@ One empty file is stored in `dfs serve` on one folder, and deleted.  Copies of i
 tables of the stopped member, as if an hour of their time in the trash had passed.  All else is the real service.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """Garage with three copies, told to sync data and metadata.  It keeps one copy on a node, so each disk gets a node."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """MinIO at its defaults, with which it syncs before it answers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from bench.sides.side import PRIVATE, Side

@@ -3,8 +3,6 @@
 It cannot be made to sync before it answers: with HDD_FSYNC_BEFORE_CLOSE, a thread syncs some time later.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from bench.sides.side import PRIVATE, Side, installed

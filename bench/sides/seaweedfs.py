@@ -1,7 +1,5 @@
 """SeaweedFS with three copies, told to sync.  It keeps one copy on a volume server, so each disk gets one."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import closing

@@ -1,7 +1,5 @@
 """`dfs serve` at its defaults."""
 
-from __future__ import annotations
-
 import compileall
 import json
 import os

@@ -1,7 +1,5 @@
 """One side of a comparison: a storage system that runs on this machine."""
 
-from __future__ import annotations
-
 import hmac
 import os
 import re

@@ -7,8 +7,6 @@ by it are shortened instead.  The large caches are made small, so that they are 
 cluster would be.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import mmap
@@ -17,14 +15,23 @@ import struct
 import time
 from collections import Counter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 from weakref import WeakKeyDictionary
 
 from attrs import evolve
 
-if TYPE_CHECKING:
-    from dfs.kv.interfaces import IKeyValueStore
-    from dfs.metaserver.leader.leader import Leader
+lazy from dfs.chunkserver.store import ended
+lazy from dfs.gateway.memory import ContentCache
+lazy from dfs.kv import sqlite_store
+lazy from dfs.kv.interfaces import IKeyValueStore, prefix_end
+lazy from dfs.metaserver.apply import machine
+lazy from dfs.metaserver.background import leadership
+lazy from dfs.metaserver.leader import inventories
+lazy from dfs.metaserver.leader.leader import Leader
+lazy from dfs.metaserver.leader.periodic_job import PeriodicJob
+lazy from dfs.metaserver.tables.schema import TABLES
+lazy from dfs.protocol.connecting.control_pool import ControlConnections
+lazy from dfs.raft.config import NodeConfig
 
 DAY = 86_400
 OFFSET = struct.Struct("d")  # seconds that were skipped in all
@@ -89,13 +96,6 @@ def install(folder: str) -> None:
     real_time = time.time
     time.time = lambda: real_time() + OFFSET.unpack(offset)[0]
 
-    from dfs.chunkserver.store import ended
-    from dfs.metaserver.apply import machine
-    from dfs.metaserver.background import leadership
-    from dfs.metaserver.leader import inventories
-    from dfs.metaserver.leader.periodic_job import PeriodicJob
-    from dfs.protocol.connecting.control_pool import ControlConnections
-
     async def obey(leader: Leader) -> bool:
         order = Path(folder, "order")
         if not order.exists():
@@ -141,11 +141,6 @@ def _shrink_caches() -> None:
     """Make the caches small: those of the log, of a follower's events, of SQLite, and of the small files that the
     gateway has read.
     """
-    from dfs.gateway.memory import ContentCache
-    from dfs.kv import sqlite_store
-    from dfs.metaserver.apply import machine
-    from dfs.raft.config import NodeConfig
-
     core_config = NodeConfig.core_config
     make_cache = ContentCache.__init__
 
@@ -163,9 +158,6 @@ def _shrink_caches() -> None:
 
 def count_rows(store: IKeyValueStore) -> dict[str, int]:
     """Count the rows of each table, by its name.  Empty tables are left out."""
-    from dfs.kv.interfaces import prefix_end
-    from dfs.metaserver.tables.schema import TABLES
-
     rows = Counter[str]()
     for name, table in TABLES.items():
         start = table.letter

@@ -5,8 +5,6 @@ an upload, and makes and removes a bucket.  Then the rest of the year is skipped
 year, so nothing should grow after the second.  The exit code is 1 if something does.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re
@@ -69,7 +67,7 @@ ALLOWED_GROWTH = {
 }
 """By how much a figure may exceed that of the second year.  All others may not grow at all."""
 
-Figures = dict[str, int]
+type Figures = dict[str, int]
 
 
 class Churn:

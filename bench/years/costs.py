@@ -5,8 +5,6 @@ runs, so they include what the leader does in the background meanwhile.  The tab
 member, and five times that with its reserve, below TMPDIR.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import shutil

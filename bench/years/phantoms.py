@@ -10,8 +10,6 @@ only zeros, so :mod:`bench.years.stand_in` can make up any replica from its id.
         side.start_again()
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import sys

@@ -5,8 +5,6 @@ million records of doc/internals/scale.md, and turned into the time of a spinnin
 cached, and each page costs a seek.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 from collections.abc import Callable

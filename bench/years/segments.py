@@ -7,8 +7,6 @@ start on such folders, take puts and removals, save their indexes and compact.  
 of finished thread calls, so that each of its turns can be measured alone.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import sys

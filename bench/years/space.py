@@ -7,8 +7,6 @@ A real store with the real marks is filled with pieces of one length.  Then 30 %
 times.  Its timers run on a fake clock, so compaction never falls behind.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -4,8 +4,6 @@ It differs from the product in two ways.  A chunk server that opens the replica 
 from the id: zeros and a footer.  And each process counts its costs in a small file, which :func:`read_counts` adds up.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 import mmap

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 class ChurnTests(SynchronousTestCase):
     def setUp(self):
         try:
-            from bench.years import churn
+            from bench.years import churn  # noqa: PLC0415 - the library may be missing
         except ImportError as error:
             raise SkipTest(str(error)) from None
         self.churn = churn

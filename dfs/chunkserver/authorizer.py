@@ -5,8 +5,6 @@ A refusal here is Forbidden, never final: the client asks metadata for a new tic
 has lost the right.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.chunkserver.clock import ClusterClock

@@ -1,7 +1,5 @@
 """Estimates the cluster's time from what the metadata leader reports."""
 
-from __future__ import annotations
-
 MAX_FREE_RUN_MS = 30_000
 """How far the estimate runs on after the last word: while nobody leads, the leaders' time stands still too."""
 

@@ -1,7 +1,5 @@
 """The settings that a chunk server is started with."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from dfs.disk.keys import DiskKeys

@@ -1,7 +1,5 @@
 """The chunk server's own errors, and the table that translates disk errors into protocol errors."""
 
-from __future__ import annotations
-
 from dfs.disk.errors import DiskError, DiskFull, ReadOnly
 from dfs.protocol.errors import DFSError, DiskFailed, NoSpace, ReplicaCorrupt
 

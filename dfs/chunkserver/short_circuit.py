@@ -4,8 +4,6 @@ The disk is written straight from the writer's memory, after the checksums were 
 memory again only once it has heard that all is stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import define, field

@@ -5,8 +5,6 @@ start prints one message and exits 1 with and without ``-n``: settings, key, fol
 lock, port.  The service checks again when it starts.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable
@@ -149,7 +147,7 @@ def check_start(config: ChunkServerConfig, disk: IDisk) -> bool:
 
 def makeService(options: Options) -> IService:
     """Check that the chunk server can start, and build its service for twistd."""
-    from twisted.internet import reactor
+    from twisted.internet import reactor  # noqa: PLC0415 - importing it installs the reactor
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)

@@ -10,11 +10,10 @@
     GREET = Command(greet, _flags)
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from typing import Any, NamedTuple, NoReturn
+lazy from difflib import get_close_matches
 
 from dfs.cli.errors import UsageError
 
@@ -81,8 +80,6 @@ class Parser(argparse.ArgumentParser):
         """Raise UsageError for an unknown flag or argument, with the flag that was probably meant."""
         if not word.startswith("-"):
             raise UsageError(f"unexpected argument {word!r}", f"see {self.prog} --help")
-        from difflib import get_close_matches
-
         flag = word.partition("=")[0]
         known = [name for name in self._option_string_actions if name.startswith("--")]
         near = OTHER_FLAGS.get(flag, "")

@@ -4,19 +4,22 @@ Words are commands, flags, their values, and one level of the names in the clust
 is nothing to say the shell offers the files of this machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.flags import common, parser_of
 from dfs.cli.table import ROWS, Row, load
-
-if TYPE_CHECKING:
-    from dfs.client.api import Client
+lazy from dfs.cli.connect import meta_addresses, open_client, settings_of
+lazy from dfs.cli.errors import CommandFailed, UsageError
+lazy from dfs.cli.run import run_command
+lazy from dfs.client.api import Client
+lazy from dfs.client.errors import DFSError
+lazy from dfs.runtime.errors import SettingError
+lazy from dfs.runtime.options import META
+lazy from dfs.runtime.real import real_runtime
 
 MAX_COMPLETIONS = 200
 """Names of the cluster that are offered."""
@@ -86,14 +89,6 @@ def complete(words: Sequence[str]) -> int:
 
 def remote_names(before: Sequence[str], typed: str) -> list[str]:
     """Ask the cluster for the names that begin with ``typed``.  Returns none if it does not answer at once."""
-    from dfs.cli.connect import meta_addresses, open_client, settings_of
-    from dfs.cli.errors import CommandFailed, UsageError
-    from dfs.cli.run import run_command
-    from dfs.client.errors import DFSError
-    from dfs.runtime.errors import SettingError
-    from dfs.runtime.options import META
-    from dfs.runtime.real import real_runtime
-
     try:
         options, _ = argparse.ArgumentParser.parse_known_args(common(None), [*before])
     except UsageError:

@@ -1,7 +1,5 @@
 """Asking before a step that cannot be undone."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

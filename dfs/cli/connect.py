@@ -1,7 +1,5 @@
 """Works out which cluster a command means, with which login and settings, and opens a client for it."""
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import json
@@ -10,7 +8,7 @@ import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dfs.cli.errors import CommandFailed
 from dfs.codec.text import NotText, text_of
@@ -19,12 +17,17 @@ from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import SettingError
 from dfs.runtime.options import DISK_KEY_FILE, META, SHARED
 from dfs.runtime.settings import Setting, Settings, resolve
-
-if TYPE_CHECKING:
-    from dfs.client.api import Client
-    from dfs.client.logins import Login
-    from dfs.disk.keys import DiskKeys
-    from dfs.runtime.interfaces import Runtime
+lazy from dfs.client import logins
+lazy from dfs.client.api import Client, ClientOptions, connect
+lazy from dfs.client.errors import LocalFileError, Unavailable
+lazy from dfs.client.logins import Login
+lazy from dfs.disk.errors import DiskError
+lazy from dfs.disk.keys import DiskKeys, WrongKey
+lazy from dfs.disk.real import RealDisk
+lazy from dfs.protocol.security import sealing
+lazy from dfs.protocol.security.logins import FIRST_USER_KEY, admin_login
+lazy from dfs.runtime.interfaces import Runtime
+lazy from dfs.runtime.options import PATIENCE, READ_FROM, SHORT_CIRCUIT
 
 LOCK_FILE = "starting.lock"
 MAX_OTHER_CLUSTERS = 3
@@ -62,9 +65,6 @@ def given_settings(settings: Settings) -> dict[str, str]:
 
 def open_client(addresses: list[str], settings: Settings, runtime: Runtime, login: Login | None = None) -> Client:
     """Open a client for these metadata servers, with the settings of the command."""
-    from dfs.client.api import ClientOptions, connect
-    from dfs.runtime.options import PATIENCE, READ_FROM, SHORT_CIRCUIT
-
     options = ClientOptions(
         patience=settings[PATIENCE],
         any_member=settings[READ_FROM] == "any",
@@ -78,8 +78,6 @@ def folder_login(options: argparse.Namespace, addresses: list[str]) -> Login | N
     """Return the login in DFS_LOGIN, or else that for the local cluster if it is the one meant.  With None the client
     looks for a saved one.
     """
-    from dfs.client import logins
-
     if (given := logins.given()) is not None:
         return given
     folder = cluster_folder(options)
@@ -95,8 +93,6 @@ def _sealed_disk_login(folder: str, addresses: list[str]) -> Login | None:
     """Derive admin's login for an encrypted disk, which holds none, with the disk key.  None if a login is saved or no
     disk key is set.
     """
-    from dfs.client import logins
-
     if logins.saved_for(addresses) is not None or not os.environ.get(DISK_KEY_FILE.name):
         return None
     return key_login(os.path.join(folder, local_cluster.KEY_FILE))
@@ -104,9 +100,6 @@ def _sealed_disk_login(folder: str, addresses: list[str]) -> Login | None:
 
 def disk_keys(path: str) -> DiskKeys | None:
     """Read the disk key file at ``path``, or return None if the path is empty.  Raises CommandFailed."""
-    from dfs.disk.keys import DiskKeys, WrongKey
-    from dfs.disk.real import RealDisk
-
     try:
         return DiskKeys.read(RealDisk(), os.path.abspath(path)) if path else None
     except WrongKey as error:
@@ -117,9 +110,6 @@ def _read_key(path: str) -> bytes:
     """Read a cluster's key file, and open it with DFS_DISK_KEY_FILE if it is sealed.  Raises CommandFailed, DiskError,
     Forbidden.
     """
-    from dfs.disk.keys import WrongKey
-    from dfs.protocol.security import sealing
-
     named = os.environ.get(DISK_KEY_FILE.name, "") if sealing.sealed_content(path) else None
     if named == "":
         raise CommandFailed(f"{path} is encrypted", f"set {DISK_KEY_FILE.name} to the file with the disk key", 2)
@@ -133,8 +123,6 @@ def cluster_key(options: argparse.Namespace) -> tuple[str, bytes]:
     """Read the cluster key from --key-file, DFS_KEY_FILE or the local cluster.  Returns its path and its content.
     Raises CommandFailed, Forbidden.
     """
-    from dfs.disk.errors import DiskError
-
     named = options.key_file or os.environ.get("DFS_KEY_FILE")
     path = named or os.path.join(cluster_folder(options), local_cluster.KEY_FILE)
     try:
@@ -145,9 +133,6 @@ def cluster_key(options: argparse.Namespace) -> tuple[str, bytes]:
 
 def key_login(key_file: str) -> Login:
     """Derive admin's login from the cluster's key file.  Raises CommandFailed, Forbidden."""
-    from dfs.disk.errors import DiskError
-    from dfs.protocol.security.logins import admin_login
-
     try:
         return admin_login(_read_key(os.path.abspath(key_file)))
     except DiskError as error:
@@ -160,10 +145,6 @@ def save_admin(login: Login) -> None:
     """Save admin's login where this user's commands and programs find it, unless the user has logged in to that cluster
     with another key.  If the home folder cannot be written, only a warning is printed.
     """
-    from dfs.client import logins
-    from dfs.client.errors import LocalFileError
-    from dfs.protocol.security.logins import FIRST_USER_KEY
-
     saved = logins.read(logins.path_of(login.cluster))
     try:
         if saved is None or saved.key < FIRST_USER_KEY:
@@ -193,8 +174,6 @@ def meta_addresses(
 
     Raises CommandFailed: none is named, or it is stopped.
     """
-    from dfs.client import logins
-
     named = [str(address) for address in settings[meta]] or logins.addresses_of(logins.given(login))
     is_only_dir_given = options.dir and flag(options, meta) is None  # then --dir goes before the environment
     if named and not is_only_dir_given:
@@ -230,9 +209,6 @@ def meta_addresses(
 @contextmanager
 def naming_other_clusters(addresses: list[str]) -> Iterator[None]:
     """If the default cluster is at these addresses and does not answer, name the user's others in the error's hint."""
-    from dfs.client import logins
-    from dfs.client.errors import Unavailable
-
     try:
         yield
     except Unavailable as error:
@@ -254,8 +230,6 @@ def is_served_disk(folder: str) -> bool:
 
 def disk_addresses(folder: str) -> list[str]:
     """The metadata servers of the cluster that a disk of `dfs serve` belongs to. Raises CommandFailed."""
-    from dfs.client import logins
-
     path = os.path.join(folder, logins.ADMIN_FILE)
     if (admin := logins.read(path)) is not None:
         return list(admin.meta)

@@ -4,8 +4,6 @@ A mark names the machine whose start last asked for the thing.  A start leaves t
 alone, because their variables may differ.  A key has its mark in its ``origin``.  The other marks are notes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 

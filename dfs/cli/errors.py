@@ -1,6 +1,4 @@
 """The errors that a command raises itself.  All others are in dfs.client.errors."""
 
-from __future__ import annotations
-
 from dfs.runtime.errors import CommandFailed as CommandFailed
 from dfs.runtime.errors import UsageError as UsageError

@@ -5,13 +5,10 @@ have opened (dfs.cli.environment_marks).  A start without any of the variables c
 MinIO sets them only once.  MinIO's variables count where ours are not set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from types import MappingProxyType
 
 from attrs import field, frozen
 
@@ -130,7 +127,7 @@ async def _set_keys(client: Client, access_key: str, secret: str, padded: str, d
     await client.users.new_key(ADMIN.name, s3_keys=(access_key, secret))
 
 
-def from_environment(environment: Mapping[str, str], of_minio: Mapping[str, str] = MappingProxyType({})) -> FirstKey:
+def from_environment(environment: Mapping[str, str], of_minio: Mapping[str, str] = frozendict()) -> FirstKey:
     """Read and check the S3 key, buckets and webhooks that the environment asks for.  Call it before anything is
     started.  Blocks; raises UsageError.
 

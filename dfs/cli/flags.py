@@ -1,7 +1,5 @@
 """Types of values, and flags that several commands share."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 
@@ -9,6 +7,7 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.runtime.paths import check_local
 from dfs.runtime.units import parse_age, parse_duration, parse_size
+lazy from dfs.protocol.values import MAX_NAME
 
 
 def size(text: str) -> int:
@@ -75,8 +74,6 @@ def file_id(text: str) -> int:
 
 def prefix(text: str) -> str:
     """Check for argparse that a name or prefix is valid UTF-8 and not too long."""
-    from dfs.protocol.values import MAX_NAME
-
     try:
         length = len(text.encode("utf-8"))
     except UnicodeEncodeError:

@@ -1,7 +1,5 @@
 """`dfs import`: its flags, and what it prints.  dfs.client.importing does the work."""
 
-from __future__ import annotations
-
 import argparse
 from functools import partial
 

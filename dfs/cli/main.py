@@ -1,7 +1,5 @@
 """`dfs`: from the words of the command line to an exit code.  Only what the typed command needs is imported."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import io
@@ -10,17 +8,24 @@ import sys
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from inspect import iscoroutinefunction, signature
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dfs.cli.command import Command
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse, short_help
 from dfs.cli.terminal import guarded
-
-if TYPE_CHECKING:
-    from dfs.cli.output import Bar
-    from dfs.runtime.interfaces import Runtime
-    from dfs.runtime.settings import Settings
+lazy from dfs.cli.complete import complete
+lazy from dfs.cli.connect import folder_login, meta_addresses, naming_other_clusters, open_client, settings_of
+lazy from dfs.cli.mirror.clusters import reads_copy
+lazy from dfs.cli.output import Bar, print_error
+lazy from dfs.cli.run import exit_code_of, flush, run_command
+lazy from dfs.cli.sudo import use_backup_folder
+lazy from dfs.cli.waiting import explained
+lazy from dfs.runtime.errors import OtherUsersFolder
+lazy from dfs.runtime.interfaces import Runtime
+lazy from dfs.runtime.options import META, PATIENCE
+lazy from dfs.runtime.real import real_runtime
+lazy from dfs.runtime.settings import Settings
 
 
 def say(text: str) -> None:
@@ -30,8 +35,6 @@ def say(text: str) -> None:
 
 def make_bar(options: argparse.Namespace) -> Bar:
     """Make the command's progress line.  It is drawn only on a terminal, and not with --json."""
-    from dfs.cli.output import Bar
-
     label = options.chosen.progress
     shared = getattr(options, "out", None) == "-" and sys.stdout.isatty()  # the file itself goes to the terminal
     return Bar(label, sys.stderr, bool(label) and not options.json and not shared)
@@ -46,11 +49,6 @@ async def call(options: argparse.Namespace, **offered: Any) -> int:
 
 async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     """Run the chosen command.  The cluster is looked for only if the command asks for it."""
-    from dfs.cli.connect import folder_login, meta_addresses, naming_other_clusters, open_client
-    from dfs.cli.waiting import explained
-    from dfs.runtime.errors import OtherUsersFolder
-    from dfs.runtime.options import META, PATIENCE
-
     wanted = signature(options.chosen.run).parameters.keys()
     offered: dict[str, Any] = {"runtime": runtime, "reactor": runtime.reactor, "threads": runtime.threads}
     async with AsyncExitStack() as stack:
@@ -70,9 +68,6 @@ async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime,
         try:
             return await call(options, settings=settings, bar=bar, say=say, **offered)
         except OtherUsersFolder as error:
-            from dfs.cli.mirror.clusters import reads_copy
-            from dfs.cli.sudo import use_backup_folder
-
             bar.end()
             use_backup_folder(error, reads_copy(options))
 
@@ -84,8 +79,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")  # a name that the terminal's encoding lacks is no failure
     if words[:1] == ["complete"]:
-        from dfs.cli.complete import complete
-
         return complete(words[1:])
     if not words:
         print(f"dfs: name a command\n\n{short_help()}", file=sys.stderr)
@@ -96,20 +89,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         finally:
             sys.stdout.flush()  # the help, if that was asked for
     except OSError as error:
-        from dfs.cli.run import exit_code_of, flush
-
         failure = exit_code_of(error, "--json" in words)
         flush()
         return failure
     except UsageError as error:
-        from dfs.cli.output import print_error
-
         print_error(2, str(error), error.hint, "--json" in words)
         return 2
-    from dfs.cli.connect import settings_of
-    from dfs.cli.run import exit_code_of, flush, run_command
-    from dfs.runtime.real import real_runtime
-
     sys.stdout, sys.stderr = guarded(sys.stdout), guarded(sys.stderr)  # after the help, which may have colours
     if not gc.isenabled():  # see dfs.cli.entry
         gc.freeze()

@@ -1,7 +1,5 @@
 """Translates the command line of a MinIO container into that of `dfs serve`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 :func:`read_variables` is the only function that takes them from the environment.  All others are given its result.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Collection, Mapping

@@ -1,7 +1,5 @@
 """The output of the commands: text for people, JSON for scripts, and errors as one message and a hint."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

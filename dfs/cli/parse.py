@@ -1,10 +1,9 @@
 """Parses the command line into a command and its options, and builds the help of `dfs` itself."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 from collections.abc import Iterable, Sequence
+lazy from difflib import get_close_matches
 
 from dfs import __version__
 from dfs.cli.command import Action, Command, Parser
@@ -64,8 +63,6 @@ def _choose(prog: str, name: str, commands: Sequence[Row | Action]) -> Row | Act
     known = {word: command for command in commands for word in (command.name, command.short) if word}
     if name in known:
         return known[name]
-    from difflib import get_close_matches
-
     near = get_close_matches(name, known, 1)
     there = [f"`{prog} {shlex.quote(near[0])}`"] if near else []
     if prog == "dfs" and name in OTHER_COMMANDS:

@@ -4,8 +4,6 @@ Ctrl-C cancels the coroutine, which lets go of what it holds, and the process
 ends within a second whatever a thread may still be doing (S48).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal
@@ -83,7 +81,7 @@ def run_command(
     """Run the coroutine ``begin(reactor)`` on the reactor, with handlers for Ctrl-C, and return its exit code.
     ``at_end`` runs last (it ends a progress line).
     """
-    from twisted.internet import reactor as global_reactor
+    from twisted.internet import reactor as global_reactor  # noqa: PLC0415 - importing it installs the reactor
 
     reactor: Any = global_reactor
     install_monotonic(reactor)

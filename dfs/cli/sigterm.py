@@ -4,8 +4,6 @@ Until the first server is started there is nothing to stop in order, and what wa
 This module imports little, because it is needed before all others.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """Runs a command that works on the disks themselves, or on a backup's disk, with the installed service's rights."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

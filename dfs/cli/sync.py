@@ -1,7 +1,5 @@
 """`dfs sync`: its flags, and what it prints.  dfs.client.sync does the work."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from contextlib import nullcontext

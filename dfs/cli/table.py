@@ -1,7 +1,5 @@
 """The table of commands.  A command's module is imported only when that command is typed."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 from typing import NamedTuple
 

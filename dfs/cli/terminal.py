@@ -4,8 +4,6 @@ A command still passes a name through :func:`dfs.cli.output.printable`, which al
 pipe.  The bytes of files are written to the stream's buffer, and stay as they are.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from typing import TextIO

@@ -1,7 +1,5 @@
 """A line on stderr that says what a command waits for, once it has waited for two seconds."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -15,8 +15,6 @@ The work is done on a thread of its own (:mod:`dfs.client.threaded.reactor_threa
 it down. Cancelling a task gives up what it waits for there too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import io

@@ -13,8 +13,6 @@ Everything is a coroutine on Twisted's reactor; :mod:`dfs.client.blocking` serve
 scripts and notebooks.  Errors are those of :mod:`dfs.client.errors`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -38,6 +36,8 @@ from dfs.protocol.values import When
 from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.real import real_runtime
+lazy from dfs.client.importing import calls as import_calls
+lazy from dfs.client.sync import calls as sync_calls
 
 _upload_memory: WeakKeyDictionary[Any, ByteSemaphore] = WeakKeyDictionary()
 """What the uploads of all clients on one reactor share, but those that are given a runtime."""
@@ -45,8 +45,6 @@ _upload_memory: WeakKeyDictionary[Any, ByteSemaphore] = WeakKeyDictionary()
 
 class Client(BaseClient):
     """A connection to one cluster.  Use :func:`connect`.  Most calls are in :class:`dfs.client.base.BaseClient`."""
-
-    # The calls import the copying when they run, so that programs that do not sync start sooner.
 
     async def sync(
         self,
@@ -73,9 +71,7 @@ class Client(BaseClient):
         :param found: in a dry run, is called with each difference.
         :raises Incomplete: some names failed.  The others were copied.
         """
-        from dfs.client.sync import calls
-
-        transfer = calls.transfer_options(
+        transfer = sync_calls.transfer_options(
             self._context,
             parallel,
             replication=replication,
@@ -85,8 +81,10 @@ class Client(BaseClient):
             profile=profile,
             ignore_etags=ignore_etags,
         )
-        recorder = calls.Recorder(told, found, progress)
-        return await calls.sync(self, self._context, (source, target), delete, dry_run, exclude, transfer, recorder)
+        recorder = sync_calls.Recorder(told, found, progress)
+        return await sync_calls.sync(
+            self, self._context, (source, target), delete, dry_run, exclude, transfer, recorder
+        )
 
     async def import_from(
         self,
@@ -112,13 +110,11 @@ class Client(BaseClient):
 
         :raises Incomplete: something failed, or the comparison at the end found differences.
         """
-        from dfs.client.importing import calls
-
-        transfer = calls.transfer_options(
+        transfer = import_calls.transfer_options(
             self._context, parallel, checksum=checksum, profile=profile, ignore_etags=ignore_etags
         )
-        recorder = calls.ImportRecorder(told, found, progress)
-        return await calls.import_from(
+        recorder = import_calls.ImportRecorder(told, found, progress)
+        return await import_calls.import_from(
             self,
             self._context,
             url,

@@ -3,8 +3,6 @@
 Sync, backup and import are built on these calls.  :mod:`dfs.client.api` joins them all in the class that programs use.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress

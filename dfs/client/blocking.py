@@ -13,8 +13,6 @@ A client may be used by several threads, in the children of a fork, and beside a
 and open files can be pickled: whoever gets them connects anew.  See :mod:`dfs.client.threaded.reactor_thread`.
 """
 
-from __future__ import annotations
-
 import io
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence

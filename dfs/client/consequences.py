@@ -3,8 +3,6 @@
 Each function returns sentences for the owner, or "" if the change needs no question.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 
 from dfs.client.api import Client

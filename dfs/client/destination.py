@@ -1,7 +1,5 @@
 """The destinations to which a download writes the bytes of a chunk: a range of a file, or memory."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Protocol

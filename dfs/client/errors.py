@@ -4,8 +4,6 @@ Each is a :class:`DFSError` with a ``message``, a ``hint`` that says what to do 
 command gives it.  Many are also one of Python's own errors, so ``except FileNotFoundError`` works.
 """
 
-from __future__ import annotations
-
 import errno as numbers
 
 from dfs.protocol.errors import (

@@ -1,21 +1,17 @@
 """The rules of bucket notifications: which changes a rule matches, and its XML in S3, for the gateway and the
 import."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from xml.etree.ElementTree import Element
 
 from dfs.client.errors import BadRequest
 from dfs.client.watch import FileEvent
 from dfs.protocol.messages.events import MAX_EVENT_RULES, MAX_RULE_EVENTS, EventRule
 from dfs.protocol.messages.history import Cause, ChangeKind
 from dfs.protocol.patterns import Pattern, escaped
-
-if TYPE_CHECKING:
-    from xml.etree.ElementTree import Element
 
 PUT, COPY, MULTIPART = (f"s3:ObjectCreated:{how}" for how in ("Put", "Copy", "CompleteMultipartUpload"))
 TAGGED = "s3:ObjectCreated:PutTagging"

@@ -4,8 +4,6 @@ One prefix can have several rules, as S3 programs make them.  An edit changes on
 other rule, switches none on, and changes no filter.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from itertools import count
 

@@ -4,8 +4,6 @@ The cluster keeps names, not folders: ``reports/`` is there while a name begins 
 marker, an empty file that is named ``reports/``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -31,7 +29,7 @@ PAGE_SIZE = 1000
 MAX_ATTEMPTS = 5  # of a change that others get in the way of
 POLL_INTERVAL = 0.1  # seconds between two questions how far a rename is
 
-Read = Callable[[ListFiles], Awaitable[FilePage]]
+type Read = Callable[[ListFiles], Awaitable[FilePage]]
 
 
 @frozen

@@ -4,8 +4,6 @@ A login that is given, or DFS_LOGIN, is taken as it is.  Without one the client 
 takes what :func:`find` finds: so any address or name of a metadata server leads to the same login.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Collection

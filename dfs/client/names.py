@@ -1,7 +1,5 @@
 """Validates what users give: the names of files and buckets, lengths of texts, and the number of chunks in flight."""
 
-from __future__ import annotations
-
 import re
 
 from dfs.client.errors import BadName, BadRequest

@@ -5,8 +5,6 @@ it, so a `dfs serve` that was killed leaves nothing that misleads.  One that can
 file, and the next start removes that.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Measures the progress of a transfer: bytes done, rate, and time left."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 
@@ -23,7 +21,7 @@ class Progress:
     remaining: float | None
 
 
-Observer = Callable[[Progress], None]
+type Observer = Callable[[Progress], None]
 
 
 class Meter:

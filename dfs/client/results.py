@@ -1,7 +1,5 @@
 """The values that uploads, downloads, syncs, imports and mirrors return."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from attrs import Factory, field, frozen

@@ -1,7 +1,5 @@
 """Following the feed of a folder: its changes in order, as they happen (doc/events.md)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -25,8 +25,6 @@ Invariants, held by tests for every class that is stored or sent: equal to const
 (:mod:`dfs.codec.declare`); no exception but :class:`Malformed` for any input; one encoding for a value.
 """
 
-from __future__ import annotations
-
 import enum
 import struct
 from collections.abc import Callable, Iterator

@@ -10,8 +10,6 @@ What construct lacks is here: each limit is checked before anything is read, 0 a
 members of an enum are refused, and an attrs class comes out, not a Container.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from io import BytesIO
 from typing import Any, cast

@@ -11,18 +11,19 @@ Rejected: pyeclib's own API adds headers and holds the interpreter lock; ISA-L's
 combination of losses.
 """
 
-from __future__ import annotations
-
 import ctypes
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache, reduce
 from itertools import chain
+lazy from importlib.metadata import PackageNotFoundError, distribution
 
-Bytes = bytes | bytearray | memoryview
-Parts = Sequence[Bytes]  # of one chunk or shard, in order and of any lengths
-Matrix = Sequence[Sequence[int]]
-Multiply = Callable[[Matrix, Sequence[Bytes], Sequence[memoryview]], None]
+lazy from Crypto.Util.strxor import strxor  # clients that decode nothing start without it
+
+type Bytes = bytes | bytearray | memoryview
+type Parts = Sequence[Bytes]  # of one chunk or shard, in order and of any lengths
+type Matrix = Sequence[Sequence[int]]
+type Multiply = Callable[[Matrix, Sequence[Bytes], Sequence[memoryview]], None]
 """Writes into each output the sum of the inputs times the factors of its row.  All are equally long."""
 
 STEP = 512 << 10  # bytes of each shard that are worked on at a time
@@ -70,8 +71,6 @@ def portable(matrix: Matrix, inputs: Sequence[Bytes], outputs: Sequence[memoryvi
     """Multiply the inputs by a matrix without ISA-L.  This :data:`Multiply` works everywhere, at about a fortieth of
     ISA-L's speed.
     """
-    from Crypto.Util.strxor import strxor  # clients that decode nothing start without it
-
     plain = [bytes(each) for each in inputs]
     products = ((each.translate(_table(factor)) for factor, each in zip(row, plain, strict=True)) for row in matrix)
     for output, terms in zip(outputs, products, strict=True):
@@ -119,8 +118,6 @@ def _isal(library: ctypes.CDLL) -> Multiply:
 def fastest() -> Multiply:
     """The fastest matrix multiplication here: ISA-L if it is installed and passes a self-test, else
     :func:`portable`."""
-    from importlib.metadata import PackageNotFoundError, distribution  # here, because it delays every command
-
     matrix = [_row(5, position) for position in range(5, 9)]
     samples = [[bytes((7 * at + 31 * j) % 256 for at in range(length)) for j in range(5)] for length in (1, 333)]
     try:

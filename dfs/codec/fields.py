@@ -35,12 +35,9 @@ reader understands all that does not use the new fields.  It refuses the rest, s
 first that all who will read it know it.  Levels only rise: they are those of dfs.protocol.levels.
 """
 
-from __future__ import annotations
-
 import enum
-import sys
+from annotationlib import get_annotations
 from collections.abc import Iterator, Mapping
-from inspect import get_annotations
 from itertools import groupby
 from types import NoneType, UnionType
 from typing import Annotated, Any, Union, get_args, get_origin
@@ -170,7 +167,7 @@ class Layout:
     fields: tuple[Field, ...]
 
 
-Forms = Mapping[type[Any], Mapping[str, Any]]
+type Forms = Mapping[type[Any], Mapping[str, Any]]
 """Classes whose bytes differ in one place from what they are elsewhere: for some of their fields the annotation (or
 Absent) that counts there."""
 
@@ -231,12 +228,10 @@ def _packed(fields: list[Field]) -> Iterator[Field]:
 
 
 def _annotations(cls: type[Any]) -> dict[str, Any]:
-    """The annotations of a class by field name, inherited ones included.  Names are looked up in the module of the
-    class, never in the class, where ``bytes`` may be a field.
-    """
+    """The annotations of a class by field name, inherited ones included."""
     found: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
-        found |= get_annotations(base, globals=vars(sys.modules[base.__module__]), locals={}, eval_str=True)
+        found |= get_annotations(base)
     return found
 
 

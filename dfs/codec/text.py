@@ -4,8 +4,6 @@ Such a file has passed through an editor, a shell or a password manager, often o
 calls :func:`text_of`, and has a row in ``dfs/cli/test/test_saved_forms.py``.
 """
 
-from __future__ import annotations
-
 from typing import BinaryIO
 
 import webencodings

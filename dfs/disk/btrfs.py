@@ -4,8 +4,6 @@ btrfs keeps no checksums of such files.  So it is left alone where it has a seco
 to tell which copy is sound.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 import fcntl
 from struct import Struct, calcsize
 

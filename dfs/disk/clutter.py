@@ -4,8 +4,6 @@ They reach all disks alike, so one that stopped a server would stop them all.  `
 No server therefore reads, counts, moves or refuses them, and a folder that has nothing else is empty.
 """
 
-from __future__ import annotations
-
 NAMES = frozenset((
     "@eaDir", "@tmp", "#recycle", "#snapshot",  # Synology
     ".@__thumb", ".@__qini", ".@__desc", "@Recycle", "@Recently-Snapshot", ".streams",  # QNAP

@@ -8,8 +8,6 @@ memory.  Pages that lie otherwise are copied into a buffer that is used again, a
 ordinary way.  So is everything on a file system that refuses O_DIRECT.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl
@@ -26,8 +24,8 @@ MIN_DIRECT_BYTES = 256 << 10
 BUFFER_BYTES = 2 << 20
 MAX_IDLE_BUFFERS = 4  # buffers, of which a write needs one
 
-Piece = bytes | memoryview | bytearray
-Write = Callable[[Sequence[Piece], int], int]
+type Piece = bytes | memoryview | bytearray
+type Write = Callable[[Sequence[Piece], int], int]
 
 
 def _is_aligned(view: memoryview) -> bool:

@@ -30,8 +30,6 @@ Nothing here detects damage or forgery: the checksums above this layer find dama
 Only one open file at a time may change a file's length.
 """
 
-from __future__ import annotations
-
 import hmac
 import io
 import mmap
@@ -57,7 +55,7 @@ UNIT = 64 << 10
 BATCH = 1 << 20
 ZEROS = memoryview(bytes(UNIT))
 
-Piece = bytes | memoryview | bytearray
+type Piece = bytes | memoryview | bytearray
 
 
 class _Scratch(threading.local):

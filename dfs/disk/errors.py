@@ -4,8 +4,6 @@ Every provider of :class:`dfs.disk.interfaces.IDisk` raises these and nothing
 else; ``errno`` keeps the system's own number for the log.
 """
 
-from __future__ import annotations
-
 import errno
 
 MEDIA_ERRORS = frozenset((errno.EIO, errno.EBADMSG, errno.EUCLEAN))

@@ -10,8 +10,6 @@ a reboot removes the mark.  It need not be synced: a power cut that takes it awa
 system does not tell its starts apart an operator removes it.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ A server acknowledges a file after it has synced the file and its folder.  Some 
 sync and do nothing, and no call shows that.  So the kinds are told apart by their names in the mount table.
 """
 
-from __future__ import annotations
-
 import enum
 import os
 import re

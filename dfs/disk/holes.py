@@ -5,8 +5,6 @@ On btrfs the file's block count falls although no space is freed.  Elsewhere it 
 other writers move the free space all the time.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -8,8 +8,6 @@ Two providers: ``dfs.disk.real.RealDisk`` (the kernel) and
 ``dfs.simulation.world.disk.SimulatedDisk`` (which forgets what was not synced).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import field, frozen

@@ -14,23 +14,19 @@ The key of GCM is the HMAC-SHA256 of "dfs seal" and the salt, with the disk key.
 zero.  Bytes 0 to 43 and the purpose of the secret are authenticated with it.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 import shlex
 from collections.abc import Callable
 from contextlib import closing
-from typing import TYPE_CHECKING
 
 from attrs import field, frozen
+lazy from Crypto.Cipher import AES  # clients, which mostly have no disk key, start without pycryptodome
+lazy from Crypto.Cipher._mode_gcm import GcmMode
 
 from dfs.codec.text import NotText, text_of, without_notes
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
-
-if TYPE_CHECKING:
-    from Crypto.Cipher._mode_gcm import GcmMode
 
 HEAD = b"\x01DFK"
 KEY = 32
@@ -69,8 +65,6 @@ def sealed_with(sealed: bytes) -> bytes:
 
 def _cipher(key: bytes, head: bytes, purpose: bytes) -> GcmMode:
     """The cipher for one secret, which also authenticates its head and its purpose."""
-    from Crypto.Cipher import AES  # clients, which mostly have no disk key, start without pycryptodome
-
     cipher = AES.new(hmac.digest(key, b"dfs seal" + head[-SALT:], "sha256"), AES.MODE_GCM, nonce=NONCE)
     cipher.update(head + purpose)
     return cipher

@@ -5,8 +5,6 @@ asked to read, and no lock is taken on it.  Nothing here is durable, and nothing
 writes of a start.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 from contextlib import closing

@@ -11,8 +11,6 @@ A full disk is sound: servers report their free space anyway.  An error of the p
 says nothing about the disk and changes nothing.
 """
 
-from __future__ import annotations
-
 import enum
 import errno
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ read in order, because each read has a descriptor of its own, and skips the reco
 would cost a seek.
 """
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing, suppress
 from typing import NamedTuple

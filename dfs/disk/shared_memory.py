@@ -5,8 +5,6 @@ descriptor and the random name of the file.  Only the same user can learn that n
 shrinking, which would kill a process that has mapped it.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

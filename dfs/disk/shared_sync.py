@@ -3,8 +3,6 @@
 A download of a tree and a backup to a folder both write so.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 

@@ -7,8 +7,6 @@ it is never the older one.
 Everything here blocks and raises DiskError.  Only the holder of the folder's lock may write or mend.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 
@@ -21,7 +19,7 @@ _log = Logger()
 
 MAX_FILE = 1 << 20
 
-IsSound = Callable[[bytes], bool]
+type IsSound = Callable[[bytes], bool]
 
 
 def both(name: str) -> tuple[str, str]:

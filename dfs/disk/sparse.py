@@ -1,7 +1,5 @@
 """Writes sparse files: blocks of zeros are left as holes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.disk.interfaces import IDiskFile

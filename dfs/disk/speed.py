@@ -10,8 +10,6 @@ Further probes are made only for a reason, so that an idle disk can still spin d
 - the sync time is long.  Then the pause between two probes doubles, in order to notice a recovery.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

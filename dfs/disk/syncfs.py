@@ -7,8 +7,6 @@ The call also waits for all that other programs have written.  Behind a large co
 would seem to hang, so it is not used while the kernel holds much that is unwritten.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

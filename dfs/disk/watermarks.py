@@ -4,8 +4,6 @@ Pure.  A watermark is a number of free bytes.  Chunk servers, metadata members a
 :func:`watermarks_of`, so a member that shares a disk with a chunk server always keeps its part.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from functools import lru_cache
@@ -97,7 +95,7 @@ class Watermarks:
         return max(free - self.log, free // 2)
 
 
-WatermarksOf = Callable[[int, int], Watermarks]
+type WatermarksOf = Callable[[int, int], Watermarks]
 
 
 @lru_cache(256)

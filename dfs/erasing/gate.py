@@ -1,7 +1,5 @@
 """Turns a proof into a permit.  Whatever deletes a piece takes a permit as its argument, so it cannot skip the rule."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from dfs.erasing import rule

@@ -1,7 +1,5 @@
 """The facts that each kind of erasure must show.  Callers only observe them; dfs.erasing.rule decides.  Pure."""
 
-from __future__ import annotations
-
 import enum
 
 from attrs import frozen

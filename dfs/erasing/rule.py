@@ -4,8 +4,6 @@ Each branch has a verdict of its own, so that the simulator can count which ones
 :func:`decide` through this module, exactly once.
 """
 
-from __future__ import annotations
-
 import enum
 
 from dfs.erasing.proofs import (

@@ -4,8 +4,6 @@ An import contract in pyproject.toml names who may use this module, and dfs.eras
 out of all others.  Everything here blocks and raises DiskError.  Only a hole may need free space.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

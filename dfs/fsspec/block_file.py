@@ -1,7 +1,5 @@
 """A file for fsspec's ``blockcache::``, which puts a cache of its own into the file that it opens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from fsspec.spec import AbstractBufferedFile

@@ -6,8 +6,6 @@
 - One client for each cluster serves all threads of a process, so that small files under way share their requests.
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -3,8 +3,6 @@
 A callback of fsspec counts the files, and has a branch for the bytes of each.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ It is replaced while the gateway runs: the operator's when its files change, the
 the authority changes.  SIGHUP has that checked at once.  A gateway without the cluster's key signs its own, once.
 """
 
-from __future__ import annotations
-
 import datetime
 import fcntl
 import hashlib
@@ -47,7 +45,7 @@ SIOCGIFADDR = 0x8915
 SCOPE_GLOBAL = 0
 IFA_F_TEMPORARY = 0x01
 
-Source = Callable[[], bytes]
+type Source = Callable[[], bytes]
 """Gives the present certificate and its key as PEM. Blocks; raises SettingError."""
 
 _log = Logger()

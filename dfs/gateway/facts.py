@@ -1,7 +1,5 @@
 """Gathers the facts of a request that policy conditions and the audit log need, such as its address and user agent."""
 
-from __future__ import annotations
-
 from dfs.gateway.http import Request
 from dfs.protocol.messages import Facts
 from dfs.protocol.messages.users import MAX_HEADER

@@ -12,8 +12,6 @@ Rejected: twisted.web, which stores each body in a temporary file and answers ``
 has seen the request.  Changing that takes its private attributes.
 """
 
-from __future__ import annotations
-
 import fcntl
 import socket
 import ssl
@@ -56,7 +54,7 @@ POLL_INTERVAL = 1.0  # seconds between two checks of a client that the gateway w
 LINGER_TIMEOUT = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
 UNCHECKED = -1
 
-Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
+type Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
 _log = Logger()
 
 

@@ -16,8 +16,6 @@ is not known fails in an Allow and holds in a Deny, and the audit log has its ad
 A proxy that adds no header cannot be told from a client.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, auto
 from functools import lru_cache

@@ -2,8 +2,6 @@
 reveal one word.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Coroutine
 from typing import Any

@@ -5,8 +5,6 @@ wrong answers wait, unless the address is guessing on many connections at once. 
 addresses are not known are told apart by the key that they try.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """The gateway as a service: it listens, and passes each request to S3 or to the console."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

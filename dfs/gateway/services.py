@@ -1,7 +1,5 @@
 """The configuration of a gateway, and the parts that S3 and the console share, such as its client of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -9,8 +9,6 @@ The disks are shared with chunk servers and metadata members.  So the files stay
 (:mod:`dfs.disk.watermarks`).  Each write asks the file system, because other processes write there too.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import tempfile

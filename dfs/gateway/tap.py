@@ -1,7 +1,5 @@
 """The plugin ``twistd dfs-s3``: it parses and checks the options of a gateway, and builds its service."""
 
-from __future__ import annotations
-
 import os
 import re
 import time
@@ -180,7 +178,7 @@ def _disk_keys() -> DiskKeys | None:
 
 
 def makeService(options: Options) -> IService:
-    from twisted.internet import reactor
+    from twisted.internet import reactor  # noqa: PLC0415 - importing it installs the reactor
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)

@@ -1,7 +1,5 @@
 """Remembers the proxies that --trusted-proxy does not name, so that `dfs status` can print the flag."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from ipaddress import ip_address
 

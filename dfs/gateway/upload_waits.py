@@ -1,7 +1,5 @@
 """Finds out whether uploads wait for memory, and why, for `dfs status` and the metrics."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

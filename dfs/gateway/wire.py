@@ -7,8 +7,6 @@ so decides every refusal.  A property-based test shows that the two agree on all
 Rejected: httptools, which gained less than a tenth over this, and would be a second opinion on what is malformed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from email.utils import formatdate

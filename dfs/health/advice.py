@@ -8,8 +8,6 @@ No command here makes a second cluster, erases a present file or makes one less 
 and never comes first.  A command is offered only where it would be accepted.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

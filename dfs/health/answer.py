@@ -1,7 +1,5 @@
 """The Health of a cluster, and the values that it is made of: problems, advice, survival and capacity."""
 
-from __future__ import annotations
-
 import enum
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Turns the facts that a cluster has reported into its Health.  Pure."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.health import advice

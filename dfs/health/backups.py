@@ -1,7 +1,5 @@
 """Says whether one bucket is backed up, and how one mirror is doing, from the answers that the status shows.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """Computes the free space for new files, whether uploads work, and when the disks will be full.  Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from statistics import linear_regression

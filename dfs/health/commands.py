@@ -4,8 +4,6 @@ Each `dfs serve` names all folders of the machine and its disk key, and can be t
 Other commands need only the flags by which the reader found the cluster; see :meth:`Advice.lines`.
 """
 
-from __future__ import annotations
-
 from dfs.health.answer import Advice
 from dfs.health.layout import Disk, Layout, Member
 from dfs.health.words import joined

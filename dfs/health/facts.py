@@ -1,8 +1,6 @@
 """The input of a health assessment: what the cluster has reported about itself.  dfs.client.admin.monitor collects
 it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from attrs import field, frozen

@@ -3,8 +3,6 @@
 A *disk* here is the folder of one chunk server.  Several of them may lie on one *drive*, and then fail together.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections import Counter
@@ -26,7 +24,7 @@ MAX_NAMED = 3  # in one sentence
 
 _NAME_OR_COMMAND = re.compile(r"`[^`]*`|(?<![\w./-])[a-z0-9-]+(\.m\d+)?(?![\w/-])")
 
-Drive = tuple[str, str]
+type Drive = tuple[str, str]
 """The host, and what tells its drives apart."""
 
 

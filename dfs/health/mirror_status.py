@@ -1,7 +1,5 @@
 """What the status says of one mirror."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from attrs import frozen

@@ -6,8 +6,6 @@ It is a text, because servers of every release store it as one.  The mirror's us
 that choose a service or a login are ever taken from it.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

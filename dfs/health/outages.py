@@ -6,8 +6,6 @@ A recovery may lose the latest changes.  So it is always the last step, and no s
 an upgrade ends the outage.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable, Sequence
 
@@ -38,7 +36,7 @@ SYMPTOMS = frozenset((Cause.MISSING_MEMBERS, Cause.NO_ELECTION))
 """The causes that are reported if no other cause is found.  A restart or an election looks the same for some
 seconds."""
 
-Description = tuple[str, list[Advice]]
+type Description = tuple[str, list[Advice]]
 """The summary and the steps."""
 
 

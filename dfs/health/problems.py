@@ -5,8 +5,6 @@ place; a machine takes all its disks, its members and its gateway with it.  So e
 its problem explains, and only the alarms that are left become problems of their own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from posixpath import dirname
 

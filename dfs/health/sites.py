@@ -3,8 +3,6 @@
 The machines that name no site count as one site, as they do in placement.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 

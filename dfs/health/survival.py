@@ -1,7 +1,5 @@
 """Computes which losses of disks and machines the files and their names survive, and puts that into words.  Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from functools import reduce

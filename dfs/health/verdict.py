@@ -3,8 +3,6 @@
 The worst thing that holds decides.  Nothing is called safe while a disk is silent or the leader still counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dfs.disk.probe import DiskState

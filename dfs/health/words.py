@@ -1,7 +1,5 @@
 """Formats numbers, lists and durations for the messages about health.  Pure."""
 
-from __future__ import annotations
-
 import math
 import re
 import shlex

@@ -43,8 +43,6 @@ The tail is erased *and that is synced* before anything is appended; otherwise a
 could leave old records standing in line behind new ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from struct import Struct
 from zlib import crc32
@@ -70,8 +68,8 @@ _CHANGE_COST = _LENGTHS.size + _CRC.size
 # no change is shorter than a key of one byte, so this bounds any record of a batch within its limits
 _MAX_PAYLOAD = MAX_BATCH * (1 + _CHANGE_COST)
 
-Change = tuple[bytes, bytes | None]
-ValueLocation = tuple[bytes, int, int]  # key, offset of its value in the file, the value's length or DELETED
+type Change = tuple[bytes, bytes | None]
+type ValueLocation = tuple[bytes, int, int]  # key, offset of its value in the file, the value's length or DELETED
 
 
 def change_cost(key_length: int, value_length: int) -> int:

@@ -8,8 +8,6 @@ A key that changes again after its image was packed gets a second image.  Each c
 oldest one counts.
 """
 
-from __future__ import annotations
-
 import marshal
 import zlib
 from heapq import heappop, heappush
@@ -21,7 +19,7 @@ RUN_BYTES = 2 << 20
 BLOCK_IMAGES = 256
 """Images that are compressed together."""
 
-Image = tuple[bytes, int, bytes | None]
+type Image = tuple[bytes, int, bytes | None]
 """A key, the number of the run, and the former value.  None stands for an absent key."""
 
 

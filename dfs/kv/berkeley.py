@@ -39,8 +39,6 @@ Pages are 4 KiB, the block of the usual file systems: a larger page could be tor
 power cut, and this log cannot mend a torn page.
 """
 
-from __future__ import annotations
-
 import ctypes
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager, suppress

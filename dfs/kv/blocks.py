@@ -21,8 +21,6 @@ Only a block of one record can be longer than BLOCK_BYTES.  The padding lets SQL
 page.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from itertools import accumulate, pairwise
 from os.path import commonprefix

@@ -5,8 +5,6 @@ to the copy too.  The first pass copies all records.  The second reads both stor
 A crash before the switch leaves the former store in use, after it the new one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 

@@ -1,13 +1,14 @@
 """The table of engines: which there are, which can be used here, how each is opened."""
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from dfs.disk import failed_sync
 from dfs.disk.interfaces import IDisk
 from dfs.kv.errors import StoreFailed, WrongStore
 from dfs.kv.interfaces import IKeyValueStore
+lazy from dfs.kv.memory import MemoryStore
+lazy from dfs.kv.semidbm_store import SemidbmStore
+lazy from dfs.kv.sqlite_store import SqliteStore
 
 BERKELEYDB = "berkeleydb"
 SEMIDBM = "semidbm"
@@ -48,23 +49,17 @@ def open_engine(engine: str, disk: IDisk, folder: str, cache: int = CACHE) -> IK
     if doubt := failed_sync.reason_to_refuse(disk, folder):
         raise StoreFailed(doubt)
     if engine == MEMORY:
-        from dfs.kv.memory import MemoryStore
-
         return MemoryStore(disk, folder)
     if engine == SEMIDBM:
-        from dfs.kv.semidbm_store import SemidbmStore
-
         return SemidbmStore(disk, folder)
     if engine == SQLITE:
         if not is_installed(SQLITE):
             raise WrongStore(f"{folder}: needs the module sqlite3 with SQLite 3.24 or newer, which this Python lacks")
-        from dfs.kv.sqlite_store import SqliteStore
-
         return SqliteStore(disk, folder, cache)
     if engine != BERKELEYDB:
         raise WrongStore(f"there is no store engine {engine!r}; there are {', '.join(ENGINES)}")
     try:
-        from dfs.kv.berkeley import BerkeleyStore
+        from dfs.kv.berkeley import BerkeleyStore  # noqa: PLC0415 - the library may be missing
     except ImportError as error:
         raise WrongStore(
             f"{folder}: needs berkeleydb, which is not installed; install it as `dfs manual serve berkeley-db` says"

@@ -1,7 +1,5 @@
 """The errors of the key-value stores.  The first StoreFailed is fatal for its node."""
 
-from __future__ import annotations
-
 
 class StoreError(Exception):
     """The base class of the stores' errors."""

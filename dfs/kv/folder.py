@@ -16,8 +16,6 @@ it is read.
 Folders of other generations are left-overs and go at the next opening.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from contextlib import suppress

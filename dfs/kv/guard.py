@@ -8,8 +8,6 @@ A failed sync is remembered in the folder too, until the machine has started ane
 same kernel would build on pages that a power cut takes away.  A full disk is no such failure.
 """
 
-from __future__ import annotations
-
 from attrs import define
 
 from dfs.disk import failed_sync

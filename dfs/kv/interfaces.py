@@ -4,8 +4,6 @@ All calls block and come from one thread (the store's executor).  A key is 1 to
 8,192 bytes, a value at most 1 MiB, a batch at most 128 MiB.  Order is that of unsigned bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from attrs import define, field

@@ -6,8 +6,6 @@ crash of a real engine leaves: a prefix of the batches that holds all synced one
 costs a few microseconds at 100,000 keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from itertools import islice
 

@@ -11,8 +11,6 @@ checksum would do that too, but the engine would log it and never open the table
 Recovery does read pages that were never written, so it gets them as they are.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys

@@ -13,8 +13,6 @@ checksum verified each time.
 The index is in RAM at about 300 bytes a key: good to about a million keys.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Generator, Iterator
 from itertools import islice

@@ -15,8 +15,6 @@ Rejected: multi-version concurrency of Berkeley DB (DB_MULTIVERSION): it holds t
 versions in the page cache, fails when the cache is full, and no other engine has it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable
 from contextlib import closing
 from typing import Protocol
@@ -32,8 +30,8 @@ MAX_IMAGES = 64 << 20
 MAX_SKIPPED = 10_000
 """New keys that one read passes over.  Millions may lie side by side, and a long call counts as a hang."""
 
-Pair = tuple[bytes, bytes]
-Former = tuple[bytes, bytes | None]
+type Pair = tuple[bytes, bytes]
+type Former = tuple[bytes, bytes | None]
 """A key and its value at the moment of the view.  None stands for a key that came later."""
 
 

@@ -10,8 +10,6 @@ database is up to date.
 The record of the empty key holds the number of keys (8 bytes) and the number of the last row that was made (8).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
 from collections.abc import Generator, Iterator

@@ -8,8 +8,6 @@ enough.  Rejected: a Merkle tree (log n rewritten nodes a change), XOR (a record
 (linear in what goes wrong).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from hashlib import sha256
 

@@ -28,8 +28,6 @@ The loader fills a store batch by batch; the store counts as nothing before
 :meth:`SnapshotLoader.finish` returned it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from struct import Struct as PlainStruct

@@ -11,8 +11,6 @@ into a new file could be gone with the file's name.  So the folder is synced whe
 file is there that was not when it was synced last.
 """
 
-from __future__ import annotations
-
 from dfs.disk.errors import NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
 

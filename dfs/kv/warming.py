@@ -8,8 +8,6 @@ So a lone request causes little reading, a sweep costs at most a few times as mu
 disk that sleeps is not woken.  The sweep starts again at the end of the file, for what the cache has dropped since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 A file is named by its path in the repository, such as ``doc/grow.md``, so the links between pages hold in a wheel too.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import NamedTuple

@@ -14,8 +14,6 @@ Under `dfs serve` nobody is there to put a file back, so tables with a missing o
 Everything here blocks.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from errno import EIO
 

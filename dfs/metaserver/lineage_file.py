@@ -4,8 +4,6 @@ Each sync of the tables leaves their lineage in the file `lineage`, and the log 
 Everything here blocks.
 """
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from functools import partial
 

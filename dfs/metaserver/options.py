@@ -1,7 +1,5 @@
 """Command line of ``twistd dfs-meta``, and the checks made before the process forks."""
 
-from __future__ import annotations
-
 import os
 
 from attrs import evolve

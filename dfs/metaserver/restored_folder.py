@@ -15,8 +15,6 @@ The first entry of its log is SkipIds, which also stops the mirrors.
 Garbage stays, because a file that has ended never returns.  Everything here blocks, and memory holds one page.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
@@ -89,7 +87,7 @@ class Held:
     incarnations: Container[bytes]
 
 
-Replicas = Mapping[bytes, Sequence[tuple[int, int, int, int, int]]]
+type Replicas = Mapping[bytes, Sequence[tuple[int, int, int, int, int]]]
 """By the incarnation of a chunk server: file id, index, generation, length and number of each of some replicas."""
 
 

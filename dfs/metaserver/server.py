@@ -5,8 +5,6 @@ listen.  Stop: the reverse.  Whatever breaks a promise (a failed sync, corruptio
 for good: it answers nothing more, and ``on_fatal`` is called with a message that tells the operator what to do.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Mapping
 from functools import partial

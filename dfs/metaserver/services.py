@@ -1,7 +1,5 @@
 """The shared objects that the parts of a metadata server are given. dfs.metaserver.server makes them once."""
 
-from __future__ import annotations
-
 from dfs.codec.record import record
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.cluster.alarms import Alarms

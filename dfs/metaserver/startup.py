@@ -5,8 +5,6 @@ another server or cluster, damage, a second process, a store of another engine. 
 moment later.  A new folder is not founded here.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from twisted.internet.error import CannotListenError

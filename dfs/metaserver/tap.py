@@ -3,8 +3,6 @@
 twistd forks between makeService and startService, so nothing here opens a file, a thread or a socket for good.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 
@@ -20,7 +18,7 @@ from dfs.runtime.real import serving_runtime
 
 
 def makeService(options: Options) -> IService:
-    from twisted.internet import reactor
+    from twisted.internet import reactor  # noqa: PLC0415 - importing it installs the reactor
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)

@@ -4,8 +4,6 @@
 These read ``status`` and never ``stat``, which waits for a process that closes its files in ``execve``.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 

@@ -1,7 +1,5 @@
 """Reads the kernel's requests from /dev/fuse on the reactor.  Each request runs as a coroutine, and fails alone."""
 
-from __future__ import annotations
-
 import errno
 import os
 import traceback

@@ -16,8 +16,6 @@ shell ignores the errors of ``close``.  What a failure leaves after that:
 | any other | the local copy is left to the user, and every later call on the open file fails |
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat as modes

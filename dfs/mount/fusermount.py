@@ -1,7 +1,5 @@
 """Mounting and unmounting by ``fusermount3``, which lets ordinary users do so.  Everything here blocks."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

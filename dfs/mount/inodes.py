@@ -8,8 +8,6 @@ The number that programs see (``st_ino``) is not the one by which the kernel nam
 the file or of the folder's marker, which the cluster never issues twice.  A file keeps it from version to version.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

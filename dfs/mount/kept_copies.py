@@ -4,8 +4,6 @@ The folder of the copies is the only record.  So this also finds what a killed m
 when the user has moved or removed the files.
 """
 
-from __future__ import annotations
-
 import socket
 
 from dfs.client.api import Client

@@ -6,8 +6,6 @@ The copy of an edited file is sparse: what did not change stays in the cluster. 
 with RANGES at the end, tells the user which bytes it holds.  Each line has the offset and the length of one range.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import tempfile

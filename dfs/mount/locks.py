@@ -5,8 +5,6 @@ they belong to the file's name, whatever its version.  The rules are those of fl
 not see each other, and a new lock replaces what its owner held in that range.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Hashable, Iterator
 

@@ -6,8 +6,6 @@ open files will add.  It lets a write pass where it does not know: while the clu
 list the top folder.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Collection
 from contextlib import suppress

@@ -12,8 +12,6 @@ Each inode from ``.snapshot`` down has a :class:`~dfs.mount.inodes.View`, with t
 the mount serves a snapshot as it serves the present, and the cluster checks the user's rights.
 """
 
-from __future__ import annotations
-
 import errno
 import stat as modes
 import time

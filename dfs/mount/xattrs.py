@@ -6,8 +6,6 @@ another property.  Only the namespace ``user.`` exists: the others grant rights,
 The property is FORMAT and then, in URL-safe base64, for each attribute its HEADER, its name and its value.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import struct

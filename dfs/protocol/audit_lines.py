@@ -1,7 +1,5 @@
 """Turns a change that the tables have recorded into lines of the audit log.  Pure."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -11,7 +9,7 @@ from dfs.protocol.messages import Action, AuditedChange, Effect
 from dfs.protocol.messages.rights import DELETE, GET, PUT, on_name
 from dfs.protocol.rights.actions import action_name
 
-Line = dict[str, Any]
+type Line = dict[str, Any]
 """A field that would be empty is left out."""
 
 _ACTIONS = {

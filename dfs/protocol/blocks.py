@@ -3,8 +3,6 @@
 CPU work over many bytes: these run on a thread, not on the reactor's.
 """
 
-from __future__ import annotations
-
 from crc32c import crc32c
 
 from dfs.protocol.interfaces import Block

@@ -3,8 +3,6 @@
 A request costs two readings of the clock, one callback and a few additions.  Nothing is formatted until somebody asks.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable
 

@@ -12,8 +12,6 @@ is never given twice at a node, and metadata records it with the generation and 
 in these three is equal in all.  Pure.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from hashlib import blake2b, sha256

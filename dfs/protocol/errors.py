@@ -9,8 +9,6 @@ Where Python has a class for the same thing ours is one of these too, so that ``
 An ``except OSError`` that means the operating system has no call of ours within it.
 """
 
-from __future__ import annotations
-
 import enum
 import errno as numbers
 from typing import ClassVar

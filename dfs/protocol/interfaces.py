@@ -7,8 +7,6 @@ stream's: a slow sink pauses its transport, TCP fills, and the far producer is p
 Everything here is called and fires on the reactor thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import field, frozen

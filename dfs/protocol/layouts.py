@@ -10,8 +10,6 @@ These layouts define the bytes.  After Hello, servers and clients use compiled c
 annotations, and the tests compare the two on every message.
 """
 
-from __future__ import annotations
-
 from construct import (
     Array,
     Bytes,

@@ -7,8 +7,6 @@ that a client asked for.  One state contains another if it has all its changes.
 A state lists only its latest runs.  One from before all of them is *too old* to compare, which is no sign of a fork.
 """
 
-from __future__ import annotations
-
 import enum
 from bisect import bisect_left
 from typing import Annotated

@@ -17,8 +17,6 @@ The nonce of a block is its number, and all bytes before the blocks are its asso
 end of its own, by which a cut is noticed.
 """
 
-from __future__ import annotations
-
 import hmac
 import struct
 import zlib

@@ -4,8 +4,6 @@ Users write patterns into the policies of their own keys, so matching never back
 searched once, from where the former one ended.
 """
 
-from __future__ import annotations
-
 import re
 
 OWN_NAME = "${aws:username}"

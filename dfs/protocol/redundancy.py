@@ -16,8 +16,6 @@ bits   meaning
 So an index always means the same bytes, and two schemes can exist side by side while one replaces the other.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections import Counter

@@ -4,8 +4,6 @@
 Tallies are only shown, and nothing is decided by them.  Each member counts what it applies, so they may have gaps.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from collections.abc import Sequence

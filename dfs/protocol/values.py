@@ -1,7 +1,5 @@
 """Values that client, metadata server and chunk server share."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import hmac

@@ -4,8 +4,6 @@ The core hands out at most two batches that are not yet applied, so this queue i
 bounded.  A failure of the state machine is final for the node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -31,8 +31,6 @@ Lengths are checked against what is there before anything is sliced; an unknown 
 trailing byte is an error.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Any, Final
 

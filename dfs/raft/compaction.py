@@ -11,8 +11,6 @@ It keeps no more, because a start reads the whole log.  A log that falls idle ge
 its last entries is seen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol
 

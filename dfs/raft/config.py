@@ -1,7 +1,5 @@
 """The settings of a Raft member.  The defaults are for production; tests and simulation make them small."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 

@@ -5,8 +5,6 @@ caller may try again elsewhere.  OutcomeUnknown means that the entry may yet be
 committed: the caller retries under the same client id and sequence number.
 """
 
-from __future__ import annotations
-
 
 class RaftError(Exception):
     """The base class of Raft's errors."""

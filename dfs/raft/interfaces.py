@@ -8,8 +8,6 @@ Indexes and terms are ints, 1 for the first entry; entry 1 holds the founders'
 configuration and the cluster id.  Entries that hold a configuration are never shown to the state machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from attrs import frozen

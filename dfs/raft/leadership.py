@@ -1,8 +1,6 @@
 """Notifies observers when this member gains or loses the leadership.  It leads once the no-op of its term is
 applied."""
 
-from __future__ import annotations
-
 from typing import Protocol, cast
 
 from twisted.logger import Logger

@@ -31,8 +31,6 @@ their flags may spell differently.  Version 2, from the first change on::
 Names are in ascending order, voters and learners together in version 2.  The entry's checksum covers it.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from typing import Final
@@ -104,7 +102,7 @@ class Remove:
     name: str
 
 
-Change = AddLearner | Promote | Remove
+type Change = AddLearner | Promote | Remove
 
 
 def with_learner(configuration: Configuration, name: str, contact: str) -> Configuration:

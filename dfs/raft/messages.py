@@ -6,8 +6,6 @@ the connection and is passed beside it.  A pre-vote carries the term that its se
 Source: Raft thesis 3.4 to 3.8, 6.4 (read index), 9.6 (pre-vote), 4.2.3 (vote stickiness).
 """
 
-from __future__ import annotations
-
 import enum
 
 from attrs import field, frozen
@@ -180,7 +178,7 @@ class RemovedNotice:
     term: U64
 
 
-Message = (
+type Message = (
     VoteRequest | VoteReply | AppendRequest | AppendReply | SnapshotPiece | SnapshotReply
     | TimeoutNow | ReadRequest | ReadReply | RemovedNotice
 )  # fmt: skip

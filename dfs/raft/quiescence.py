@@ -7,8 +7,6 @@ Any input to any member wakes all of them, and so does the end of a member.
 The core does not know of this.  For it no time passes, and Raft's safety never depends on time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ being applied and the other way round.  At most ``MAX_PENDING_BYTES`` bytes wait
 for the executor; a piece beyond that is dropped and sent again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

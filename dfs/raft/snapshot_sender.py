@@ -15,8 +15,6 @@ follower then waits for its next one, longer after each failure, and :attr:`Snap
 A state machine opens one snapshot at a time, so followers take turns.  A waiting one is tried again at a heartbeat.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Protocol

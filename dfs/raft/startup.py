@@ -9,8 +9,6 @@ in the tables.  If it is, the tables were lost.  The member then votes and store
 unless it is the only voter.  A new log beside existing tables is refused, because the member could vote twice.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 from twisted.logger import Logger
 

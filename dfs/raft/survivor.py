@@ -10,8 +10,6 @@ from doing harm if they return after all:
 A crash at any step leaves a folder that does not lead, and the same call again finishes the work. Everything blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

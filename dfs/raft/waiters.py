@@ -3,8 +3,6 @@
 Each Deferred fires exactly once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 

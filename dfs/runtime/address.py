@@ -1,7 +1,5 @@
 """Addresses of nodes, and the client endpoints that reach them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from ipaddress import IPv4Network, IPv6Network
@@ -120,7 +118,7 @@ def parse_domains(text: str) -> tuple[str, ...]:
     return domains
 
 
-Networks = tuple[IPv4Network | IPv6Network, ...]
+type Networks = tuple[IPv4Network | IPv6Network, ...]
 
 
 def parse_networks(text: str) -> Networks:

@@ -5,8 +5,6 @@ callers best: Brooker, "Exponential Backoff And Jitter", AWS, 2015.  Twisted's o
 policy for ClientService draws from the global ``random``, which no seed decides.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

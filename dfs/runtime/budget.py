@@ -4,8 +4,6 @@ Each of these servers has a reactor of its own, and may end without any notice (
 server never wakes another: whoever waits polls by itself, and every claim expires.
 """
 
-from __future__ import annotations
-
 from attrs import define
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater

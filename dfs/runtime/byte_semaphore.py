@@ -1,7 +1,5 @@
 """A semaphore that counts bytes.  It bounds the memory that concurrent transfers hold, and makes the others wait."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The cores and the memory that this process may use: those of the machine, within its affinity and its cgroups."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

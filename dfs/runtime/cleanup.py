@@ -5,8 +5,6 @@ runs their ``finally`` blocks.  One that fires or cancels a Deferred would resum
 which may be closed already.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

@@ -7,8 +7,6 @@ too; set forward, every time-out ends at once.  ``DelayedCall`` and
 anything is scheduled, is enough.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Running several coroutines at once, waiting for them, and cancelling them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from typing import Any
 

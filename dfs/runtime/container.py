@@ -1,7 +1,5 @@
 """Whether this process runs in the container image, where paths and addresses are not those that its owner sees."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

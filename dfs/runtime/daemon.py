@@ -4,8 +4,6 @@ A start that must be refused is refused here, while standard error is still the 
 with and without ``-n``.  What can only be found later ends the process through :func:`end_process`.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import gc

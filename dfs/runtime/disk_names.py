@@ -3,8 +3,6 @@
 The disk nas-2 of the machine nas has the member nas-2.m1.
 """
 
-from __future__ import annotations
-
 BESIDE_MINIO = ".dfs"  # the folder for dfs on a drive of MinIO, which takes any other one for a bucket
 DISK_FILE = "disk.json"
 """In each disk of `dfs serve`."""

@@ -1,7 +1,5 @@
 """The exceptions of timeouts, threads, settings and name look-ups, and those with which a command fails."""
 
-from __future__ import annotations
-
 import shlex
 
 

@@ -1,7 +1,5 @@
 """Backpressure for coroutines: they wait at a switch that a transport shuts while it is full."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 
 

@@ -4,8 +4,6 @@ The signal does not say which is meant, and `kill -HUP` may also reach a program
 decides: the process stops only if it had one, and has lost it.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

@@ -5,8 +5,6 @@ production passes the global reactor with a monotonic clock installed, the
 simulator passes a reactor of its own.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any
@@ -58,7 +56,7 @@ UNBOUNDED = 1 << 20
 """File descriptors where nobody counts them."""
 
 
-LocalServers = dict[tuple[bytes, str], Any]
+type LocalServers = dict[tuple[bytes, str], Any]
 
 
 @frozen

@@ -4,8 +4,6 @@ A socket for both families shows the IPv4 client ``192.0.2.1`` as ``::ffff:192.0
 forms are the same client, whichever a policy or a flag names.
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
 MAPPED_PREFIX_BITS = 96

@@ -5,8 +5,6 @@ at a time, so there is no lock that a killed process could leave behind. The pri
 last of something at the same moment. Neither the memory nor the socket has a name, so no other program can reach them.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import socket

@@ -1,7 +1,5 @@
 """Where a server listens: endpoint descriptions such as ``tcp:7000:interface=127.0.0.1``."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the default cluster in the file that `dfs cluster up` writes."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

@@ -5,8 +5,6 @@ filled a cache for the others, the stack grows with the queue.  After about a hu
 in a callback, and the rest wait for ever.  Here a release that happens inside another is carried out by its loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 

@@ -7,8 +7,6 @@ Fields of a document: ``time`` (UTC, ISO 8601), ``level``, ``logger``, ``message
 and ``traceback`` where something failed.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import signal

@@ -4,12 +4,11 @@ By itself glibc gives the MiBs of a chunk back to the kernel, and the next chunk
 That is a quarter of the work of a gateway, or of a chunk server that codes.  Other C libraries stay as they are.
 """
 
-from __future__ import annotations
-
 import gc
 import time
 from collections.abc import Callable
 from contextlib import suppress
+lazy from ctypes import CDLL
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
@@ -29,8 +28,6 @@ IDLE_CPU_SHARE = 0.1  # a process that uses a smaller share of one core is idle
 
 def _call(name: str, *arguments: int) -> None:
     with suppress(ImportError, AttributeError):
-        from ctypes import CDLL
-
         getattr(CDLL(None), name)(*arguments)
 
 

@@ -6,8 +6,6 @@ for the same one.  Where a name was found before, its last good addresses serve 
 Look-ups run on daemon threads, for which no process waits when it ends.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from typing import Any
@@ -27,7 +25,7 @@ USE_CACHED_AFTER = 0.5
 MAX_NAMES = 4096
 """Names whose last good addresses are kept."""
 
-Hosts = tuple[str, ...]
+type Hosts = tuple[str, ...]
 
 
 def look_up(host: str) -> Hosts:

@@ -3,8 +3,6 @@
 A daemon takes a setting by a field of its configuration that is declared with ``from_setting``; that gives it its flag.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

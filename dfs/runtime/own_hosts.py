@@ -5,8 +5,6 @@ The servers of `dfs serve` learn that from their environment.  Other programs le
 file counts only while `dfs serve` holds its lock, and only in the network in which it was written.  Everything blocks.
 """
 
-from __future__ import annotations
-
 import fcntl
 import glob
 import json

@@ -1,7 +1,5 @@
 """Checks the owners and permissions of a server's folder and key files."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shlex

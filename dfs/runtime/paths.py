@@ -1,7 +1,5 @@
 """Checks that a path which a user typed is a local one."""
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -16,8 +16,6 @@ Periodic has a timer of its own for that: its rounds fall on the clock's multipl
 a Ticker counts fixed intervals from its start.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
@@ -38,8 +36,8 @@ ROUNDING = 1e-6
 IDLE_TEMPO = 3
 """In an idle process, jobs fall due at multiples of so many seconds, like the chunk servers' heartbeats."""
 
-Work = Callable[[], Coroutine[Deferred[Any], Any, Any]]
-Errors = tuple[type[Exception], ...]
+type Work = Callable[[], Coroutine[Deferred[Any], Any, Any]]
+type Errors = tuple[type[Exception], ...]
 
 
 def until_next(now: float, interval: float) -> float:

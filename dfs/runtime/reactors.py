@@ -9,8 +9,6 @@ on comparing timers, and on its wake-up pipe. This loop spends about five.
 A reactor is changed only in its own turn. Everybody else, on this thread too, uses its ``callFromThread``.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import select

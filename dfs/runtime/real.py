@@ -1,7 +1,5 @@
 """The Runtime of production, as opposed to the simulator's."""
 
-from __future__ import annotations
-
 import os
 import random
 import resource

@@ -4,8 +4,6 @@ A fixed period suits one size only.  A job that takes a second in a small cluste
 then never end.  So each job has a usual period, and this rule stretches it.  Pure.
 """
 
-from __future__ import annotations
-
 REST_RATIO = 20
 MAX_CREDIT = 60.0
 """Seconds of rest that can be saved up, so that a few short runs may follow each other at once."""

@@ -1,7 +1,5 @@
 """What commands need of systemd: the unit that `dfs serve --install` writes, and how to report readiness.  Blocks."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import re

@@ -6,10 +6,10 @@ flag and its key in the file follow from its name: ``DFS_CHUNK_SIZE`` is
 the flags, the environment and the file's text, and remembers where each value came from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
+lazy import difflib
+lazy import tomllib
 
 from attrs import field, fields, frozen
 
@@ -147,8 +147,6 @@ def _find(
 
 def parse_toml(text: str) -> dict[str, Any]:
     """Parse TOML that :func:`dfs.codec.text.text_of` has decoded with its notes.  Raises ValueError."""
-    import tomllib  # here, because few commands read a file
-
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -162,8 +160,6 @@ def parse_file(table: Iterable[Setting[Any]], text: str, name: str) -> dict[str,
     """Parse a TOML file of settings into their texts by key.  An unknown key is refused: a misspelt setting must not be
     silently inert.
     """
-    import difflib  # here, because few commands read a file
-
     try:
         document = parse_toml(text)
     except ValueError as error:

@@ -1,7 +1,5 @@
 """Keeps servers running, for `dfs serve`."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Iterable
 from typing import Protocol

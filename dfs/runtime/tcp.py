@@ -4,8 +4,6 @@ The peer's kernel acknowledges bytes however busy its process or its disk is.  S
 alone, which no timing of answers can.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from typing import Any, NamedTuple

@@ -14,8 +14,6 @@ Queues have no bound of their own: whoever asks bounds what it asks for and
 looks at ``depth``.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import time
@@ -34,7 +32,7 @@ from dfs.runtime.interfaces import ISerialExecutor, IThreads
 POOL_THREADS = 8
 """Threads of the pool: they wait for the disk or hash with the interpreter lock released."""
 
-_Call = tuple[Callable[..., Any], tuple[Any, ...], "Deferred[Any]"]
+type _Call = tuple[Callable[..., Any], tuple[Any, ...], "Deferred[Any]"]
 
 
 class Completions:

@@ -11,8 +11,6 @@ There is one mechanism, Twisted's ``addTimeout``: work that is late is cancelled
 To let late work go on, pass ``after(work)`` (dfs.runtime.concurrency) instead of the work.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred

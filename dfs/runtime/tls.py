@@ -1,7 +1,5 @@
 """How dfs checks the certificate of somebody else's HTTPS server, such as a webhook or an OpenID provider."""
 
-from __future__ import annotations
-
 import ssl
 
 

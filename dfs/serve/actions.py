@@ -1,7 +1,5 @@
 """Carries out the actions of :mod:`dfs.serve.plan`, on this machine's disks and by requests to the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import suppress
 

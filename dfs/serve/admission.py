@@ -5,8 +5,6 @@ mount. So an empty folder is refused whenever something says that a file system 
 file system that does not keep what was synced.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Mapping, Sequence
 

@@ -16,8 +16,6 @@ Invariants, which the tests search exhaustively:
 - two machines that see the same never swap their branches, and no choices lead round in a circle.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Decides which folder is served when two hold the same disk, as after that disk was cloned.  Pure."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from dfs.metaserver.lineage_file import MemberLineage

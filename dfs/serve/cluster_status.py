@@ -1,7 +1,5 @@
 """The status of the cluster in one round of the reconciler, reduced to what `dfs serve` needs.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import field, frozen

@@ -2,8 +2,6 @@
 Everything here blocks.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -1,7 +1,5 @@
 """Chooses the cluster's default redundancy, as long as no person has chosen one.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.protocol.redundancy import (

@@ -4,8 +4,6 @@ Only the folder's own thread touches it, so a disk that hangs delays nothing els
 :attr:`Disk.contents`, sets :attr:`Disk.record`, and never waits for the disk.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress

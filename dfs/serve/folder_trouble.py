@@ -2,8 +2,6 @@
 never by the text.  Pure.
 """
 
-from __future__ import annotations
-
 import enum
 import shlex
 

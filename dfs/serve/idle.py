@@ -9,8 +9,6 @@ It holds only for a healthy cluster whose members are all on this machine.  Othe
 something has been wrong, or look for what only other machines know.
 """
 
-from __future__ import annotations
-
 from dfs.protocol.values import NodeState
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.periodic import IDLE_TEMPO, until_next

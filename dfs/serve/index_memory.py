@@ -3,8 +3,6 @@
 Nothing else in `dfs serve` grows with the stored data.  Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dfs.chunkserver.files.segment_table import BYTES_PER_SEGMENT

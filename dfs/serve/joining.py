@@ -1,7 +1,5 @@
 """Lets a new machine join the cluster that has invited it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dfs.client.admin.invitations import hosts_of

@@ -1,11 +1,8 @@
 """Builds the reports in which a machine describes its disks and unused folders to the cluster, for `dfs status`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from types import MappingProxyType
 
 from dfs.disk.file_systems import is_within
 from dfs.protocol.limits import MAX_MESSAGE_TEXT
@@ -41,7 +38,7 @@ TRY_CLONE = (
 
 def report(
     machine: Machine,
-    unfit: Mapping[str, str] = MappingProxyType({}),
+    unfit: Mapping[str, str] = frozendict(),
     kept: Collection[KeptFolder] = (),
     shortage: str = "",
 ) -> ReportDisks:

@@ -4,8 +4,6 @@ It is kept on none of the disks, so it shows when they have all been put back.  
 Each entry names the disks' paths, because a copy that was served at another path says nothing about the originals.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from contextlib import suppress

@@ -2,8 +2,6 @@
 does the simulator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """This machine's disks as a whole: which folders are in use, their shared config, and how disks come and go."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -6,8 +6,6 @@ lent.  Until the leader has seen a move, a hint counts more.  Hints come from th
 that was found at another address than the known one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

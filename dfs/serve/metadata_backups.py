@@ -1,7 +1,5 @@
 """Makes the backups of the metadata when they are due."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred

@@ -7,8 +7,6 @@ The folder of `--witness` is such a disk on a machine without data disks.  The o
 does.  It gets a member by the ordinary rule that spreads the members over the machines (doc/adr/unequal-machines.md).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 

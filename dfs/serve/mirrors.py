@@ -2,8 +2,6 @@
 target is run like a mirror, so that it has the same user, network and program.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator
 
 from attrs import frozen

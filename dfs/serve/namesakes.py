@@ -7,8 +7,6 @@ Design: the unused one becomes a new node, with all its replicas.  Its record ge
 server's folder then follows.  The name is derived from that folder, so a start can finish what a crash has cut short.
 """
 
-from __future__ import annotations
-
 import errno
 
 from attrs import evolve

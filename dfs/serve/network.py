@@ -1,7 +1,5 @@
 """This machine's address, and the ports of its servers."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

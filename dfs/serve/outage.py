@@ -1,7 +1,5 @@
 """Finds out why the cluster has no leader.  The message for each cause is in :mod:`dfs.health.outages`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Reports why nothing is served: to the log, to the members that run, and to this machine's commands and gateway."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 

@@ -10,8 +10,6 @@ The machines use the connections of servers, with the hash of the secret in the 
 are independent.  So either can be changed without the other, and two clusters never get one id.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress

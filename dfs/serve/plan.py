@@ -7,8 +7,6 @@ Design: the reconciler observes the cluster and this machine's disks into one fr
 round plans anew, so a crash loses nothing.  No action deletes anything without dfs.erasing.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 
@@ -272,7 +270,7 @@ class Rebalance:
 DiskAction = AdoptFolder | RenameDisk | ForgetDisk | RetireDisk | ConfirmMember | CreateMember | SetMemberAside
 SettingAction = RemoveNode | RenewPolicy | SetDefaultScheme
 MemberAction = AddLearner | DismissMember | Promote | Remove | TransferLead
-Action = DiskAction | SettingAction | MemberAction | Rebalance
+type Action = DiskAction | SettingAction | MemberAction | Rebalance
 
 
 @frozen

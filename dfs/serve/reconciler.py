@@ -5,8 +5,6 @@ cluster and the disks say, has :mod:`dfs.serve.plan` decide, and has :mod:`dfs.s
 that, :mod:`dfs.serve.forks.branch_tracker` makes sure that the leader is of the branch that this machine follows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from math import inf

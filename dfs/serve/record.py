@@ -12,8 +12,6 @@
 The record is written last, so a folder that has one is a whole disk. What takes an IDisk blocks and raises DiskError.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Iterable, Mapping

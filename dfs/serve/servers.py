@@ -1,7 +1,5 @@
 """The servers that this machine runs: a chunk server for each data disk, a member for some, and the gateway."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Measures for how long a condition has held without a break, for each of several names.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 

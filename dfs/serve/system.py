@@ -2,8 +2,6 @@
 it another :class:`ISystem`.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

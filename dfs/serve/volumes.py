@@ -2,8 +2,6 @@
 blocks.
 """
 
-from __future__ import annotations
-
 import os
 import re
 

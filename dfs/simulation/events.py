@@ -5,8 +5,6 @@ arrivals of a bucket are in the order of its changes.  A second target always fa
 Nor must the few events that the first refuses for good.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
@@ -43,7 +41,7 @@ KEYS = "a.jpg", "b.jpg", "in/c.jpg", "d.txt"
 SUFFIX = ".jpg"
 CALM = 120.0  # seconds within which all events must have come after the last fault
 
-Event = tuple[str, str, int]
+type Event = tuple[str, str, int]
 """The name of a file, that of the event, and the size.  Each upload has a size of its own."""
 
 

@@ -4,8 +4,6 @@ A mark goes on a test method, or on a class for all its tests.  It holds only fo
 the runner reads that module's text to learn where to look (tools/groups.py).  Plain `trial` runs marked tests too.
 """
 
-from __future__ import annotations
-
 
 def slow[Test](test: Test) -> Test:
     """Mark a test that takes about half a second of CPU time, or more."""

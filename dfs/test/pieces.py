@@ -1,7 +1,5 @@
 """The source files of the project, parsed once, for the tests of style."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from functools import cache, cached_property
@@ -41,7 +39,7 @@ class Module:
     def imports(self, *, module_level: bool = False) -> Iterator[tuple[int, str]]:
         """Line and dotted name of everything imported, ``from a import b`` as ``a.b``.
 
-        :param module_level: leave out what functions import, and what only a type checker sees.
+        :param module_level: leave out what functions import.
         """
         for node in at_module_level(self.tree) if module_level else self.nodes:
             if isinstance(node, ast.Import):
@@ -73,8 +71,6 @@ def at_module_level(tree: ast.AST) -> Iterator[ast.AST]:
     """Every statement that runs when the module is imported."""
     for node in ast.iter_child_nodes(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.expr):  # no expression holds an import
-            continue
-        if isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test):
             continue
         yield node
         yield from at_module_level(node)

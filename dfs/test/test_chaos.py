@@ -1,7 +1,5 @@
 """The checker of bench.chaos: what counts as a violation."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from random import Random

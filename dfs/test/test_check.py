@@ -1,7 +1,5 @@
 """tools/check.py and .ci/run: what they choose, run again, print and count.  Most tests run them on a tiny tree."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

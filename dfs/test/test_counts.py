@@ -1,7 +1,5 @@
 """bench/counts.py counts the calls of the product, and lets no count grow unnoticed."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from bench.counts import is_counted, new_record, regressions

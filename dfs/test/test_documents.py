@@ -1,7 +1,5 @@
 """The documents tell what is there: links and settings.  The manual stays small."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

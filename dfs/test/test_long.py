@@ -1,7 +1,5 @@
 """tools/long.py counts what the long checks found."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from argparse import Namespace

@@ -1,7 +1,5 @@
 """tools/reference.py prints what the code declares."""
 
-from __future__ import annotations
-
 import re
 import runpy
 import sys

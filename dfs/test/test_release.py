@@ -1,7 +1,5 @@
 """tools/release.py builds nothing under a version that the chart, the changelog or the tag contradicts."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """House style, as far as a machine can hold it; ruff, mypy and import-linter hold the rest."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess
@@ -14,6 +12,7 @@ from dfs.test.pieces import ROOT, Module, modules
 
 GLOBAL_DRAWS = re.compile(r"random\.(?!Random$|SystemRandom$)\w+$")
 RESUMES = re.compile(r"(?<!timer)(?<!late)\.(cancel|callback|errback)$")
+GENERICS = ("Callable", "dict", "list", "set", "tuple", "Mapping", "Sequence", "Literal")
 UNFINISHED = re.compile(r"\b(?:TODO|FIXME|XXX|HACK)\b")
 FOREIGN_PATHS = re.compile(r"(?<![\w.}/])/(?:work|root|home|Users)/")  # what only exists on one person's machine
 
@@ -145,6 +144,19 @@ class StyleTests(SynchronousTestCase):
                 if GLOBAL_DRAWS.match(name)
             ),
             "functions of the global random imported",
+        )
+
+    def test_aliases_use_type(self) -> None:
+        """An alias of a generic type is a `type` statement.  Unions may be plain, since `isinstance` takes them."""
+        self.nowhere(
+            (
+                f"{module.name}:{node.lineno}"
+                for module in modules()
+                for node in module.tree.body
+                if isinstance(node, ast.Assign) and isinstance(node.value, ast.Subscript)
+                if ast.unparse(node.value.value) in GENERICS
+            ),
+            "an alias without `type`",
         )
 
     def test_no_mocks(self) -> None:

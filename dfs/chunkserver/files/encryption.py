@@ -4,8 +4,6 @@ A folder is encrypted from its formatting or never.  It has a random *folder key
 with the disk key.  So a change of the disk key rewrites only that file and its copy.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve
@@ -20,7 +18,7 @@ from dfs.disk.keys import KEY, DiskKeys, WrongKey
 from dfs.disk.small_files import both, erasing
 from dfs.protocol.messages import SealedKey
 
-Entropy = Callable[[int], bytes]
+type Entropy = Callable[[int], bytes]
 
 
 def _purpose(identity: FolderIdentity) -> bytes:

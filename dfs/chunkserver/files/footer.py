@@ -43,8 +43,6 @@ The piece checksums are the very values that the client computed: they are
 checked at each hop and never made anew from bytes at hand.
 """
 
-from __future__ import annotations
-
 import struct
 import sys
 from array import array

@@ -3,8 +3,6 @@
 The server enforces its watermarks itself, whatever the leader believes.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from typing import Protocol

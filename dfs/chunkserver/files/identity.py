@@ -16,8 +16,6 @@ What is on disk wins over what flags say: a folder of another node or
 cluster is refused with a message.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 from crc32c import crc32c
 

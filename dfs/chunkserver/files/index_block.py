@@ -9,8 +9,6 @@ Record: file id u64, index u32, generation u64 (the key), length u32, number of 
 of a packed replica, 0 where it has a file of its own.  The SHA-256 is not in it: that is read from the disk.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from functools import lru_cache

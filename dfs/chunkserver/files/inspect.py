@@ -4,8 +4,6 @@ Everything here blocks.  No lock is taken, so a server may use the folder at the
 removes meanwhile may be listed as unfinished, or be missing.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from itertools import chain

@@ -11,8 +11,6 @@ The epoch counts the batches, so a marker that is being deleted is never needed 
 temporary files lie in the same folder, where a start finds them without listing the others.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

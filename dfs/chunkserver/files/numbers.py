@@ -24,8 +24,6 @@ Slot (24 bytes, the rest of its 512 is zero)::
       20     4   CRC-32C of bytes 0 to 19
 """
 
-from __future__ import annotations
-
 import struct
 
 from crc32c import crc32c

@@ -24,8 +24,6 @@ write never has to sync a chain of parents.  A temporary name has 64 random bits
 and is opened exclusively: two writers of one chunk never share a file.
 """
 
-from __future__ import annotations
-
 import re
 
 from dfs.codec.record import record

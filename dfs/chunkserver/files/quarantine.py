@@ -7,8 +7,6 @@ random hex digits.  Any other name is a file of unknown reason, time and chunk.
 The functions block.  What becomes of an entry is decided in dfs.chunkserver.upkeep.quarantine.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -32,8 +32,6 @@ Version 1 is still read.  It lists only replicas with a file of their own and ha
 blocks of length u32, sum of hashes (16) and records of 72 bytes, then a CRC-32C of all that, and the reservation u64.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress

@@ -4,8 +4,6 @@ Everything here blocks.  An open record keeps its segment's descriptor, so that 
 segment is deleted meanwhile.  But if the record itself is removed, its bytes may become a hole under the reader.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 

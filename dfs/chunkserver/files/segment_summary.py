@@ -19,8 +19,6 @@ nothing is lost.  It is not synced for the same reason.  Everything here blocks.
   40+72n     4   CRC-32C of all before
 """
 
-from __future__ import annotations
-
 import struct
 
 from crc32c import crc32c

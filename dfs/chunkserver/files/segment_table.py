@@ -7,8 +7,6 @@ the total of wasted space.  The next segment to work on is found by a search for
 Pure; used on the reactor thread only, once the store is open.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator

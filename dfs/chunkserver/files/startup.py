@@ -14,8 +14,6 @@ footer of another cluster or of a newer program: they tell of the machine or the
 operator, and would be the same for every file.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
 

@@ -7,8 +7,6 @@ The client's SHA-256 is compared with ours, unless the chunk server that forward
 The steps after that, and their order, are those of dfs.chunkserver.store.publishing.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator, Sequence
 

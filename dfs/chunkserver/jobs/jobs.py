@@ -12,8 +12,6 @@ A job that hangs, in a thread that waits for a dying disk above all, is reported
 slot goes to the next.  The thread cannot be stopped: with MAX_HANGING of them no further job begins.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import groupby
@@ -50,7 +48,7 @@ MAX_WAITING_COPIES = 32
 LOW_QUEUE_LENGTH = 2
 """With no more jobs than this in the queue a heartbeat asks for more."""
 
-Key = tuple[int, JobKind, int, int, int]
+type Key = tuple[int, JobKind, int, int, int]
 
 
 def key_of(job: Job | JobResult) -> Key:

@@ -8,8 +8,6 @@ answer.  Then the process ends and is started again, so that nothing of the lost
 in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -14,8 +14,6 @@ The signature shows that a leader gave the order.  Whether it may be obeyed now 
 piece (dfs.erasing).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 

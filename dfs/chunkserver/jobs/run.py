@@ -9,8 +9,6 @@ A piece is sent only if it has the hash that metadata recorded.  A job whose pie
 here.  The queue then runs it alone, which finds out what is damaged, reports that, and tries other shards.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress

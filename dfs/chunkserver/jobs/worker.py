@@ -5,8 +5,6 @@ at the target, only if that hash is the one that metadata recorded at the commit
 copied as good, and is reported.  It is quarantined only if its own footer and bytes disagree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -4,8 +4,6 @@ Commits that arrive while a request is in flight wait for its end and are sent t
 chunks, and a single chunk does not wait.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 

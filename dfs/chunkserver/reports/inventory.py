@@ -7,8 +7,6 @@ A listed replica costs a seek, because its SHA-256 is read from the disk.  So a 
 in small parts, and only those parts are listed that differ too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from twisted.logger import Logger

@@ -5,8 +5,6 @@ gets a connection and a reporter, a removed one loses them.  A member that is co
 is not connected twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

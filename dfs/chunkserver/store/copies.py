@@ -3,8 +3,6 @@
 A folder has two copies while a replica moves: to another segment, into the quarantine, or out of it.
 """
 
-from __future__ import annotations
-
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import reader
 from dfs.chunkserver.files.paths import Layout
@@ -17,7 +15,7 @@ from dfs.erasing.proofs import Copy, DuplicatePiece, Place
 from dfs.protocol.errors import ReplicaCorrupt
 from dfs.protocol.values import ChunkRef
 
-Where = RecordLocation | str | None
+type Where = RecordLocation | str | None
 """A record in a segment, the path of a file in the quarantine, or None for the replica's own file."""
 
 

@@ -18,8 +18,6 @@ What a cable took away is whole when the cable is back: what stayed where it is 
 be read, and is served again where its chunk lacks live copies (dfs.chunkserver.upkeep.quarantine).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve, frozen

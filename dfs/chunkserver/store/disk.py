@@ -9,8 +9,6 @@ dfs.disk.failed_sync).  Nothing is written either while the probe finds the disk
 that ends when the disk works again.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ A put can arrive after that order, for example once a partition has ended.  Meta
 nothing would ever remove its bytes.  The order covers them too, and it is remembered for as long as a put may be late.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from twisted.internet.interfaces import IReactorTime

@@ -14,8 +14,6 @@ or damaged counts as none, and a write may fail.
        n     4   CRC-32C of these bytes, big endian
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import filterfalse
 from math import inf
@@ -50,7 +48,7 @@ COMMIT_SECONDS = 60.0
 MAX_BRANCHES = 8
 """With more, the oldest position is dropped.  The others still keep every order to erase from being obeyed."""
 
-Positions = tuple[Lineage, ...]
+type Positions = tuple[Lineage, ...]
 _stage = attrgetter("stage")
 
 

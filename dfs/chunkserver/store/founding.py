@@ -13,8 +13,6 @@ The file ``founding`` in the data folder, kept twice (see dfs.disk.small_files),
       20     4   CRC-32C of bytes 0 to 19
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from crc32c import crc32c

@@ -3,8 +3,6 @@
 A single piece of work does not wait; a thousand at once need one sync for as many as fit into MAX_GROUP_BYTES.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

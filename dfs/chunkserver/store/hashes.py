@@ -1,7 +1,5 @@
 """Reads the SHA-256 of replicas from their footers, because the index saves memory by not keeping it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

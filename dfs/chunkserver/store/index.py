@@ -6,8 +6,6 @@ its replicas' hashes, so the digests that an inventory begins with need not read
 Pure; used on the reactor thread only, once the store is open.
 """
 
-from __future__ import annotations
-
 import struct
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence, Set

@@ -1,7 +1,5 @@
 """Makes a replica from bytes that lie on the same disk: a file in the quarantine, or a stale replica."""
 
-from __future__ import annotations
-
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files.reader import READ, ChunkReader
 from dfs.chunkserver.files.segment_format import RecordLocation
@@ -11,7 +9,7 @@ from dfs.protocol.errors import ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef
 
-Source = tuple[ChunkRef, RecordLocation | str | None]
+type Source = tuple[ChunkRef, RecordLocation | str | None]
 """A replica and where it lies: in a segment, at a path, or (None) in its own file."""
 
 

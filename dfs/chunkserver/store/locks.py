@@ -1,7 +1,5 @@
 """Locks that serialise the writes and removals of each generation of a chunk."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from twisted.internet.defer import Deferred, DeferredList, succeed

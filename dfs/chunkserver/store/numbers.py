@@ -1,7 +1,5 @@
 """Hands out the change numbers of durable adds and removes of replicas (see dfs.chunkserver.files.numbers)."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from twisted.logger import Logger

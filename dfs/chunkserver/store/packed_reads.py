@@ -1,7 +1,5 @@
 """Read many small replicas in one call on a thread; each is checked and has its own outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 

@@ -15,8 +15,6 @@ next to nothing.  Those run side by side, so that ZFS and btrfs can merge them. 
 large group does not make a slow disk seem to hang.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -33,7 +31,7 @@ from dfs.runtime.locks import Semaphore
 
 MAX_SYNCS = 4  # at once.  The other threads stay free for reads
 
-Errors = dict[NewFile, DiskError]
+type Errors = dict[NewFile, DiskError]
 
 
 class Publisher:

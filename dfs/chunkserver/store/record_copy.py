@@ -4,8 +4,6 @@ The record may be damaged.  So a copy is faithful if it is intact, or else if it
 Everything here blocks.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from hashlib import sha256
 

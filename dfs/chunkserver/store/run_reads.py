@@ -6,8 +6,6 @@ cache.  Each replica passes the checks of dfs.chunkserver.files.reader.verify: r
 Only what is sound is returned.  The caller reads any other replica alone, and that read tells why and handles damage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 

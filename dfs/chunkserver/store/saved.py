@@ -8,8 +8,6 @@ may then list a replica that is gone.  Nothing is acknowledged or reported by th
 missing when it is first asked for.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Set
 from contextlib import contextmanager, suppress

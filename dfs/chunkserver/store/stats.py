@@ -7,8 +7,6 @@ so it wakes no disk.  It holds a version byte, DiskStats, and a CRC-32C of both.
 Without a valid file the counts begin at zero, and ``since_ms`` says when.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

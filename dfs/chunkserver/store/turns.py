@@ -14,8 +14,6 @@ Rejected: reading 8 MiB with one call.  Each reader would hold that much memory,
 a bad sector would have to be sought in a second pass.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -16,8 +16,6 @@ Invariants:
 - A wait in this queue is no call on a thread, so it never makes the disk seem to hang.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Neighbours of the chunk server's modules, made by hand: threads without threads, a disk that fails on order."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

@@ -1,7 +1,5 @@
 """A store that packs small replicas, on a simulated disk, and what tests do to its segments."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from typing import Any
 

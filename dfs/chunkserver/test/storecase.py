@@ -1,7 +1,5 @@
 """What the tests of the store share: a store on a disk that fails on order, and ways to look at it and spoil it."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase

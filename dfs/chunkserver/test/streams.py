@@ -1,7 +1,5 @@
 """Both ends of streams, made by hand, that write down what happens to them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed

@@ -1,7 +1,5 @@
 """What replicas say of their files: from the client's put to the footers of every copy."""
 
-from __future__ import annotations
-
 from attrs import asdict, evolve
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Puts through whole chunk servers in a simulated world, over the real protocol."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

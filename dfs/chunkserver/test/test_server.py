@@ -1,7 +1,5 @@
 """Whole chunk servers in a simulated world, spoken to over the real protocol."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

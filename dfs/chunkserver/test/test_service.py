@@ -1,7 +1,5 @@
 """What a chunk server checks before it takes a batch of small chunks."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

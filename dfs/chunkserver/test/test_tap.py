@@ -1,7 +1,5 @@
 """What ``twistd dfs-chunk`` is given, and what it refuses."""
 
-from __future__ import annotations
-
 import gc
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Chunk servers in a simulated world, with a metadata server that says what a test wants."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -10,8 +10,6 @@ the shards of a chunk whose hidden bytes are encrypted, and decodes the window a
 Invariant: bytes that a request names are blinded only if the request says that it expects that.
 """
 
-from __future__ import annotations
-
 import hmac
 
 from attrs import evolve, frozen

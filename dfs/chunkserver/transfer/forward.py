@@ -1,7 +1,5 @@
 """Forwards a put to the next server of the write pipeline, with backpressure."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 

@@ -4,8 +4,6 @@ A corrupt piece is never sent: the reader gets ReplicaCorrupt and asks another s
 and reports it to metadata.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

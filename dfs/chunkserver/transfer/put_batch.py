@@ -11,8 +11,6 @@ forwards the end of the stream.  If it is wrong the whole batch fails, because t
 Only the primary keeps a medium chunk in the kernel's cache.  It is recorded first, and readers ask it first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from attrs import evolve

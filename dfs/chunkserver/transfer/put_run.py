@@ -4,8 +4,6 @@ The target appends them to its segment with one sync, and reads all of them back
 Each piece has its own grant and its own outcome, so one that is bad or does not fit takes no other along.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NoReturn
 

@@ -7,8 +7,6 @@ This server compares the shard's hash, unless the writer has just computed it on
 compared in any case (doc/adr/checksums.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from attrs import evolve

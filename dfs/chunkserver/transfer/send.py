@@ -5,8 +5,6 @@ memory: the one being written and the next one, besides the transport's own buff
 that buffer (1 MiB) in DRAIN_TIMEOUT seconds is given up: a very slow reader cannot keep its slot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 

@@ -7,8 +7,6 @@ in it.  A star (everyone's parent is 0), a chain, and all between work alike.
 Each direct child is a *group* with everything below it: losing the child loses the group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from dfs.protocol.errors import BadRequest, QuorumFailed

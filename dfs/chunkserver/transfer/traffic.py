@@ -1,7 +1,5 @@
 """Measures the rate of client transfers, by which metadata throttles repair copies.  Pure."""
 
-from __future__ import annotations
-
 RATE_WINDOW_SECONDS = 2.0
 """Seconds that a rate is measured over, at least: several metadata servers ask for it."""
 

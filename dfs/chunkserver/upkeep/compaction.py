@@ -13,8 +13,6 @@ A replica that turns out to be bad is set aside and told, as if a reader had met
 where no record begins is left alone: what is damaged there is kept as it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any

@@ -6,8 +6,6 @@ knows is compared with the index once, the newest first.  What is found goes the
 (dfs.chunkserver.store.damage).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.chunkserver.files.paths import Layout

@@ -16,8 +16,6 @@ A replica is admitted by a copy within the disk, under a new number: an inventor
 nothing of it.  The copy is durable before its source goes.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

@@ -30,8 +30,6 @@ Version 1 went down by the numbers of adds.  It has the highest number that is l
 bytes and the CRC-32C.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 

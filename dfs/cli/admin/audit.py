@@ -1,7 +1,5 @@
 """`dfs audit`: who did what, and who was refused."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from datetime import datetime

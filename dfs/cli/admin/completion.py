@@ -1,7 +1,5 @@
 """`dfs completion SHELL`: a script that asks :mod:`dfs.cli.complete` at each press of the Tab key."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

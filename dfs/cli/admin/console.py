@@ -4,8 +4,6 @@ The link holds a ticket, and the browser gets a session for it.  So the link for
 Where the gateway offers none to other computers, the command shows how to make a tunnel with SSH.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """`dfs cors`: which web pages may use a bucket from a browser."""
 
-from __future__ import annotations
-
 import argparse
 
 from attrs import asdict

@@ -1,7 +1,5 @@
 """`dfs disk-key`: make and change the key file with which chunk servers encrypt their disks."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Formats each disk's errors, damaged copies, last scrub and sync time for `dfs status`."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

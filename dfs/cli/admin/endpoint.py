@@ -1,7 +1,5 @@
 """Chooses the gateway that a user should use, and saves the certificates with which S3 clients trust it."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -4,8 +4,6 @@ Such a file passes from holder to holder: a version, the trash, a window, snapsh
 It counts as damaged until the last one has let go, so each of them gets its command, in that order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 

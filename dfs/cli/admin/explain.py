@@ -1,7 +1,5 @@
 """`dfs explain`: why a chunk lies where it lies, what is missing, why nodes are refused, and what happens next."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The lines of `dfs status` about folders: what is public, what S3 clients do not find, and what history holds."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -3,8 +3,6 @@
 Exit codes: 0 all is whole, 1 copies are missing, 6 something is lost or not what was stored.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import sys

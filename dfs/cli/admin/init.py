@@ -1,7 +1,5 @@
 """`dfs init`: make the key of a new cluster, and say what to start on which machine."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

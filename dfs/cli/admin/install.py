@@ -1,7 +1,5 @@
 """`dfs init --hosts`: for each machine a folder with its key, its systemd units and a script that installs them."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """`dfs login` and `dfs logout`.  A login is never an argument: other users of the machine can read those."""
 
-from __future__ import annotations
-
 import argparse
 import ctypes
 import getpass
@@ -28,6 +26,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import gateway_url
 from dfs.runtime.options import META
 from dfs.runtime.settings import Settings
+lazy from dfs.client.oidc import device, discovery
 
 PEEK_LENGTH = 4096
 STDIN_TIMEOUT = 5.0
@@ -120,8 +119,6 @@ async def login(options: argparse.Namespace, settings: Settings, runtime: Runtim
 
 
 async def _sign_in(options: argparse.Namespace, runtime: Runtime) -> Login:
-    from dfs.client.oidc import device, discovery
-
     def show(address: str, code: str) -> None:
         if options.sso.startswith("http:") and not discovery.is_loopback(options.sso):
             print("dfs: the login will travel unencrypted; prefer the gateway's https address", file=sys.stderr)

@@ -1,11 +1,10 @@
 """`dfs manual`: show a page of the manual.  It needs no cluster, so messages can send their reader here."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from difflib import get_close_matches
 from pathlib import Path
+lazy from pydoc import pager
 
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed
@@ -73,8 +72,6 @@ def manual(options: argparse.Namespace) -> int:
     if options.json:
         print_json({"page": options.page, "text": text})
     elif sys.stdout.isatty():
-        from pydoc import pager
-
         pager(text)
     else:
         sys.stdout.write(text)

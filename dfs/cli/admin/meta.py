@@ -1,7 +1,5 @@
 """`dfs meta`: list and change the members of the metadata cluster, back it up, and discard old metadata."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex
@@ -18,8 +16,9 @@ from dfs.protocol.messages import Backups, MemberInfo, Members
 from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
+lazy from dfs.serve.recovery.requests import send_discard
 
-Report = Callable[[str], None]
+type Report = Callable[[str], None]
 
 
 def nothing(text: str) -> None:
@@ -41,7 +40,7 @@ def _line(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-Outcome = tuple[dict[str, Any], str]
+type Outcome = tuple[dict[str, Any], str]
 
 
 async def show(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
@@ -161,8 +160,6 @@ async def backup(client: Client, options: argparse.Namespace) -> int:
 
 
 async def discard(runtime: Runtime, options: argparse.Namespace) -> int:
-    from dfs.serve.recovery.requests import send_discard  # here, because it would delay every status
-
     outcome = await send_discard(options.folder, runtime)
     if options.json:
         print_json({"erased": options.folder})

@@ -3,8 +3,6 @@
 The cluster is asked anew for each scrape, so nothing is kept here and one exporter anywhere serves a whole cluster.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Awaitable, Callable
 from importlib.resources import files

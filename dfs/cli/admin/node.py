@@ -1,7 +1,5 @@
 """`dfs node`: list, drain, remove and announce chunk servers."""
 
-from __future__ import annotations
-
 import argparse
 from collections import Counter
 from typing import Any

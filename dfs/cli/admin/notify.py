@@ -2,8 +2,6 @@
 buckets.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """`dfs public`: what anyone may do through the S3 gateway without a key."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -1,7 +1,5 @@
 """`dfs rebalance`, which evens out how full the disks are, and `dfs events`, which lists what has happened to them."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Mapping
 from typing import Any

@@ -4,8 +4,6 @@ Exit codes: 0 every file is under its name; 1 something went under lost+found/, 
 asked; 6 a file is not whole and was not recovered.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from functools import partial

@@ -1,7 +1,5 @@
 """`dfs user group`, which lists and changes groups, and `dfs user why`, which explains whether a request is allowed."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 from ipaddress import ip_address

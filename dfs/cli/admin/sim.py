@@ -3,8 +3,6 @@
 It needs no cluster, no network and no disk; a violation prints the command that repeats it, exit code 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """`dfs sso`: the OpenID Connect providers with which people and jobs sign in."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from typing import Any

@@ -1,7 +1,5 @@
 """`dfs status`: shows the cluster's health and its servers, as text or as JSON."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from typing import Any

@@ -2,8 +2,6 @@
 server's folder.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """`dfs top`: requests, bytes, errors and latencies of each server, from the difference of two snapshots."""
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import shutil

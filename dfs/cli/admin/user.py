@@ -1,7 +1,5 @@
 """`dfs user` and `dfs protect`: who may do what."""
 
-from __future__ import annotations
-
 import argparse
 import getpass
 import json

@@ -3,8 +3,6 @@
 A lost node is one whose disks never come back.  Nodes that are dead, or whose disks have failed, are not counted on.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Collection, Sequence
 from pathlib import PurePosixPath

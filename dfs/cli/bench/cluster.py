@@ -4,8 +4,6 @@ Everything goes through the client that every program uses, with nothing switche
 time, whatever is left of it, and what was stored is removed again, also when something fails on the way.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`dfs bench`: its flags, the table that it prints, and the comparison with earlier runs."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -3,8 +3,6 @@
 A line that cannot be read is dropped with the next run: a history is no reason for a command to fail.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

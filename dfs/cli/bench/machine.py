@@ -3,8 +3,6 @@
 Everything here blocks, for about a second in all, and belongs on a thread.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """`dfs cluster add` and `remove`: a local cluster grows and shrinks while it runs."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -1,7 +1,5 @@
 """`dfs cluster`: its actions and their flags."""
 
-from __future__ import annotations
-
 import argparse
 from contextlib import suppress
 from ipaddress import IPv4Address

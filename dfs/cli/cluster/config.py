@@ -18,8 +18,6 @@
 The cluster key lies beside it in ``cluster.key`` and admin's login in ``admin.login``, readable by their owner only.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -2,8 +2,6 @@
 majority.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Container
 

@@ -1,7 +1,5 @@
 """`dfs key`: change the cluster's key while it serves."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -1,7 +1,5 @@
 """`dfs cluster up`, `down`, `status`, `logs`, `kill` and `restart`: control the processes of a local cluster."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex
@@ -39,6 +37,8 @@ from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.owners import check_owner, open_key
+lazy from dfs.chunkserver.config import TABLE
+lazy from dfs.metaserver.options import SETTINGS
 
 START_TIMEOUT = 30.0
 SERVE_TIMEOUT = 60.0
@@ -54,7 +54,7 @@ S3 and the web console are at {url}.  For S3 clients:
   rclone config create dfs s3 provider=Other env_auth=true endpoint={url}
   python -c 'import boto3; print(boto3.client("s3", endpoint_url="{url}").list_buckets()["Buckets"])'\
 """
-Say = Callable[[str], None]
+type Say = Callable[[str], None]
 
 
 def make_folder(folder: str) -> bytes:
@@ -235,9 +235,6 @@ def changed_settings(layout: Layout, environment: Mapping[str, str]) -> dict[str
     changed = {name: value for name, value in kept.items() if layout.environment.get(name) != value}
     if not changed:
         return changed
-    from dfs.chunkserver.config import TABLE
-    from dfs.metaserver.options import SETTINGS
-
     return {name: changed[name] for name in changed if name in {setting.name for setting in (*TABLE, *SETTINGS)}}
 
 

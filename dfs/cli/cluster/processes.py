@@ -5,8 +5,6 @@ else's: a process counts as the node's only if its command line names the node's
 data folder.  And a process may be there before its pid file is, or without it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import json

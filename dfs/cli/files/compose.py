@@ -1,7 +1,5 @@
 """`dfs compose`: make a new file from stored files, or from ranges of them."""
 
-from __future__ import annotations
-
 import argparse
 
 from dfs.cli import flags

@@ -1,7 +1,5 @@
 """`dfs get` and `dfs cat`: a file, several or whole folders; to a file, a folder or stdout."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import posixpath

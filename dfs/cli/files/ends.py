@@ -1,7 +1,5 @@
 """`dfs head` and `dfs tail`: only the ends of files are fetched."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Awaitable, Callable
@@ -23,7 +21,7 @@ from dfs.runtime.interfaces import Runtime
 POLL_INTERVAL = 0.5  # seconds between two polls of a file that is followed
 OVERLAP = 1024  # bytes by which a new version is taken for the old one with more behind it
 
-Write = Callable[[bytearray], Awaitable[None]]
+type Write = Callable[[bytearray], Awaitable[None]]
 
 
 async def show(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar) -> int:

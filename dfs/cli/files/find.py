@@ -4,8 +4,6 @@ A name that exists is never read as a pattern.  That holds for the folders at it
 ``trip [2020]/*.jpg`` means the pictures in that folder.
 """
 
-from __future__ import annotations
-
 import argparse
 import glob
 from collections.abc import AsyncIterator, Iterable

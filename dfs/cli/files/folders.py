@@ -1,7 +1,5 @@
 """Commands on whole folders: `dfs mkdir`, `rmdir`, `du`, `tree`, `quota` and `expire`."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import time

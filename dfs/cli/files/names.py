@@ -4,8 +4,6 @@ The last name is the place to put things into where it ends in ``/``, and a new 
 nothing that could be moved itself.  What could mean two things is refused with both lines that it might mean.
 """
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`dfs ls`, `rm`, `mv`, `cp` and `stat`."""
 
-from __future__ import annotations
-
 import argparse
 import glob
 import sys

@@ -1,7 +1,5 @@
 """Access to history for the commands on files: the flag --at, and the printed command that undoes a change."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """`dfs redundancy`: show or set how the files of a folder are protected against lost disks."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`dfs set`: change a file's content type and its user-defined properties."""
 
-from __future__ import annotations
-
 import argparse
 
 from attrs import evolve

@@ -3,8 +3,6 @@
 A file that fails is named on stderr with its error, and the command goes on with the others.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """`dfs trash`: deleted and replaced files, how to get one back, and how to get their space back."""
 
-from __future__ import annotations
-
 import argparse
 
 from attrs import asdict

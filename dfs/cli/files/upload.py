@@ -1,7 +1,5 @@
 """`dfs put`: a file, a pipe, several files or whole folders."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import posixpath

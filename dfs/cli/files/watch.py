@@ -4,8 +4,6 @@ Nothing is queued here.  The feed in the cluster is the queue, and the position 
 delivered, so each arrives in order and at least once.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """`dfs lock`: object lock for versions and snapshots."""
 
-from __future__ import annotations
-
 import argparse
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Helpers that the history commands share: arguments that name buckets, and locks as text and as flags."""
 
-from __future__ import annotations
-
 import argparse
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """`dfs snapshot`: create, list, delete and schedule the snapshots of a bucket."""
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Sequence

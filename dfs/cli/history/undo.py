@@ -2,8 +2,6 @@
 since.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections import Counter
 from collections.abc import AsyncIterator, Collection

@@ -1,7 +1,5 @@
 """`dfs versions`, which shows all that is kept of one name, and `dfs versioning`."""
 
-from __future__ import annotations
-
 import argparse
 
 from dfs.cli import flags

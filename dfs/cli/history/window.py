@@ -1,7 +1,5 @@
 """`dfs history`: what history a bucket keeps, and for how long."""
 
-from __future__ import annotations
-
 import argparse
 
 from attrs import asdict

@@ -1,7 +1,5 @@
 """The table of the actions of `dfs mirror`."""
 
-from __future__ import annotations
-
 from dfs.cli.command import Action
 from dfs.cli.mirror import copying, records, restoring, targets, testing
 

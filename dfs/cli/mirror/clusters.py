@@ -1,7 +1,5 @@
 """Opens the two clusters or the service of a mirror, as the flags name them."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Callable
@@ -32,7 +30,7 @@ from dfs.runtime.options import META
 from dfs.runtime.settings import Settings
 
 AGAIN = "run the same command again to continue"
-OwnLogin = Callable[[], logins.Login] | None
+type OwnLogin = Callable[[], logins.Login] | None
 """Gives the login for the command's own cluster, if the flags do not."""
 
 

@@ -1,7 +1,5 @@
 """`dfs mirror run`, `check` and `prune`: the actions that keep a copy current."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Reads and makes the file that holds a backup key, and asks the owner to keep a copy."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """`dfs mirror add`, `list`, `remove`, `confirm` and `exempt`: the actions that only ask the metadata servers."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -1,7 +1,5 @@
 """`dfs mirror restore`, `times` and `promote`: the actions that bring files back from a copy."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

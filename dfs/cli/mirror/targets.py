@@ -1,7 +1,5 @@
 """The flags that name a mirror's stored target, and `dfs mirror change`, which changes it."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

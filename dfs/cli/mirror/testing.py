@@ -1,7 +1,5 @@
 """`dfs mirror test`: tries a restore, and says what that has proved."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 

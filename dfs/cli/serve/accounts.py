@@ -1,7 +1,5 @@
 """The two users of an installed service: the one that it runs as, and its owner, who has called sudo.  All blocks."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shlex

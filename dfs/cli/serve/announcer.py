@@ -1,7 +1,5 @@
 """Logs in the user who runs `dfs serve`, and prints the welcome text once the machine is ready."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

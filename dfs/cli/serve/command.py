@@ -1,7 +1,5 @@
 """`dfs serve`: its flags, and what happens before the first server starts."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -74,6 +72,7 @@ from dfs.serve.peers import MIN_SECRET, Peers
 from dfs.serve.recovery import requests
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
+lazy from dfs.cli.mirror.copying import parse_run
 
 TRASH_DEFAULT = "7d"
 MAX_HOST = 58  # with a port it is the name of a gateway
@@ -189,8 +188,6 @@ def _folder(text: str) -> str:
 def _mirror(text: str) -> tuple[str, list[str]]:
     """Parse the value of --mirror into the mirror's name and the arguments for `dfs mirror run`, with absolute
     paths."""
-    from dfs.cli.mirror.copying import parse_run  # here, because few machines run a mirror
-
     try:
         options = parse_run(words := shlex.split(text))
     except (UsageError, ValueError) as error:

@@ -1,7 +1,5 @@
 """`dfs disk add`: give the systemd service one more disk, or a new one in the place of a dead one."""
 
-from __future__ import annotations
-
 import argparse
 import os
 

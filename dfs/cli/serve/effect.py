@@ -4,8 +4,6 @@ systemd answers only for a unit that it has loaded.  So the files are copied to 
 is shown but never started.  Thus a change is judged before the service's own files are touched.
 """
 
-from __future__ import annotations
-
 import glob
 import os
 import re

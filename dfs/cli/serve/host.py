@@ -13,8 +13,6 @@ whether it ``has_failed``. A host that ``is_leaving`` wants no more servers; bef
 for the end of each that is left. A gateway that has started sends its ``ports`` (:mod:`dfs.cli.serve.ports`).
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -5,8 +5,6 @@ mounted when it starts. The command succeeds only when the service tells systemd
 its files are put back, because the next change would start from the one that does not work.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import pwd

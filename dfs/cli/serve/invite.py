@@ -1,7 +1,5 @@
 """`dfs invite`, which prints a line with which one more machine joins the cluster, and the parsing of that line."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """Files in memory that the servers of `dfs serve` inherit, so that none of them depends on another's disk."""
 
-from __future__ import annotations
-
 import os
 
 from dfs.disk.shared_memory import memory_file

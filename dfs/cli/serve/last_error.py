@@ -4,8 +4,6 @@ A start may fail before it has read a disk, for example without the disk key.  S
 what this user has served from these paths.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import time

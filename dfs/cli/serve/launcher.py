@@ -11,8 +11,6 @@ The launcher alone decides what a SIGHUP means (:mod:`dfs.runtime.hangup`).  To 
 the supervisor passes over it.  So it may be sent to any of the processes, or to all.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import hmac
@@ -31,6 +29,8 @@ from importlib import import_module
 from typing import Any, NoReturn
 
 from attrs import define, field
+lazy from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dfs.cli.serve.host import MAX_DATAGRAM, PLUGINS, RELEASE_TIMEOUT, Host, Log
 from dfs.cli.serve.ports import MAX_DESCRIPTORS, GatewayPorts
@@ -40,6 +40,7 @@ from dfs.runtime.memory import use_one_arena
 from dfs.runtime.units import format_size
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, Start
 from dfs.serve.members import VOTERS
+lazy from dfs.kv.engines import BERKELEYDB, large_engine
 
 SHARED_MODULES = (*PLUGINS.values(), "dfs.codec.declare", "Crypto.Hash.SHA256", "Crypto.Protocol.KDF")
 PR_SET_PDEATHSIG = 1
@@ -92,11 +93,6 @@ def prepare_for_sharing() -> None:
     """Import and initialise before the forks what every process needs, so that they share that memory.  A fork gets its
     own copy of each page that it writes to.
     """
-    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
-    from dfs.kv.engines import BERKELEYDB, large_engine
-
     gc.unfreeze()  # the imports so far have left garbage, whose memory the next ones can use
     for name in SHARED_MODULES:
         linecache.clearcache()  # attrs keeps the source of its generated methods there

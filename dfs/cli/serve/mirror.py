@@ -2,8 +2,6 @@
 provides.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

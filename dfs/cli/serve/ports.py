@@ -4,8 +4,6 @@ A process keeps all its descriptors while one of its threads hangs in a disk, ev
 disks, so it gives the supervisor a copy of each listening socket. Shutting that copy down frees the port.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import time

@@ -1,7 +1,5 @@
 """The command's part in `dfs serve --read-only`: the temporary folder, and what the start prints."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import secrets

@@ -6,8 +6,6 @@ The command drains and removes the chunk servers. The reconcilers see that and m
 for it only on its own machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import glob

@@ -1,7 +1,5 @@
 """Has systemd run the service, and finds out whether it serves.  The plain functions block."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -8,8 +8,6 @@ The files only tell where to edit.  What is in effect, before and after an edit,
 (:mod:`dfs.cli.serve.effect`).  So the methods of :class:`Unit` block, and may raise CommandFailed.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
@@ -113,7 +111,7 @@ class Argument(NamedTuple):
         return self.name
 
 
-TakesValue = Callable[[str], bool]
+type TakesValue = Callable[[str], bool]
 """Tells whether a flag of `dfs serve`, such as ``--gateway``, is followed by a value."""
 
 

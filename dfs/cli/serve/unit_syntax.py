@@ -4,8 +4,6 @@ The owner may have edited these files.  So each directive and each word knows ho
 changed stays byte for byte.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Formats the welcome text of `dfs serve`: how to use the cluster, how much fits, and how safe the files are.  Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """A cluster that is a dict, for commands that run within a test."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

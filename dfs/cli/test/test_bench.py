@@ -1,7 +1,5 @@
 """`dfs bench`: on a simulated cluster, and this machine's own figures."""
 
-from __future__ import annotations
-
 import json
 import os
 from typing import Any

@@ -1,7 +1,5 @@
 """The local cluster's files and processes; whole clusters are in dfs/test/functional."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """What holds before the command's modules are there."""
 
-from __future__ import annotations
-
 import gc
 import io
 import json
@@ -12,7 +10,6 @@ import sys
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli import entry
-from dfs.cli import main as command
 from dfs.test.marks import slow
 
 LIST = """
@@ -40,7 +37,7 @@ class EntryTests(SynchronousTestCase):
         self.patch(sys, "argv", ["dfs", *words])
         err = io.StringIO()
         self.patch(sys, "stderr", err)
-        self.patch(command, "main", begin)
+        self.patch(entry, "command", begin)
         self.addCleanup(gc.enable)
         self.assertEqual(entry.main(), 130)
         return err.getvalue()

@@ -4,7 +4,7 @@ import json
 import os
 from datetime import UTC, datetime
 from pathlib import Path
-from types import MappingProxyType, SimpleNamespace
+from types import SimpleNamespace
 
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
@@ -58,11 +58,11 @@ class PodTests(SynchronousTestCase):
 
 
 class ChangedVariablesTests(SynchronousTestCase):
-    FIRST = MappingProxyType({
+    FIRST = frozendict({
         minio.USER: "minioadmin", minio.PASSWORD: "minioadmin", "DFS_BUCKETS": "media:public",
         f"{minio.WEBHOOK}ENABLE_app": "on", f"{minio.WEBHOOK}ENDPOINT_app": "http://app.invalid/",
     })  # fmt: skip
-    SECOND = MappingProxyType({minio.USER: "owner", minio.PASSWORD: "a new secret", "DFS_BUCKETS": "media"})
+    SECOND = frozendict({minio.USER: "owner", minio.PASSWORD: "a new secret", "DFS_BUCKETS": "media"})
 
     def setUp(self):
         self.cluster = SimulatedCluster(World(1))

@@ -1,8 +1,6 @@
 """What people type by habit, who know cp, scp, aws s3, hdfs dfs, docker or systemctl: it works, or the answer is the
 line that does."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """Plain names: what is stored, fetched, shown, renamed and removed, and what is refused."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """The words of the command line."""
 
-from __future__ import annotations
-
 import io
 import json
 import os
@@ -14,7 +12,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli import run
+from dfs.cli import main as main_module
 from dfs.cli.command import Command
 from dfs.cli.connect import flag
 from dfs.cli.errors import UsageError
@@ -170,7 +168,7 @@ class MainTests(SynchronousTestCase):
         """A command that fails leaves at once with its code: a thread may still wait for stdin, and the interpreter,
         were it to end in order, would abort for that (S48)."""
         left: list[int] = []
-        self.patch(run, "run_command", lambda *_: 5)
+        self.patch(main_module, "run_command", lambda *_: 5)
         self.patch(os, "_exit", left.append)
         self.run_main(["list"])
         self.assertEqual(left, [5])

@@ -1,7 +1,5 @@
 """What is printed, to the letter."""
 
-from __future__ import annotations
-
 import argparse
 import errno
 import io

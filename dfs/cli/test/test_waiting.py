@@ -1,7 +1,5 @@
 """What a command says while it waits."""
 
-from __future__ import annotations
-
 import io
 import sys
 

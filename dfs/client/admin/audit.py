@@ -4,8 +4,6 @@ The changes come from the tables of the member that has applied most.  All other
 that answered the request.  The files also have copies of changes, which count only where the tables lack them.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -5,8 +5,6 @@ digest; and each has as many readable replicas as the file asks for.  ``deep`` r
 Nothing is changed; a replica that turns out bad is reported to metadata where the caller wants that.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence

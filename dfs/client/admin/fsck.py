@@ -4,8 +4,6 @@ A page of the survey may be out of date when it is checked: a file was deleted, 
 confirmed by asking again for that one file or chunk before it is reported.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from functools import partial

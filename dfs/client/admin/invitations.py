@@ -5,8 +5,6 @@ for the cluster's key, and that request removes the user. So it travels encrypte
 login does.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from ipaddress import ip_address
 

@@ -4,8 +4,6 @@ Each step is written to the key file before any node sees it, and begins when al
 before.  So the file always opens the cluster, and a rotation that was interrupted goes on when it is run again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

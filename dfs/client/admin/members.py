@@ -4,8 +4,6 @@ Every change is one step that the leader makes through consensus, and may be ask
 A new member takes three steps: it becomes a learner, it copies the log while it has no vote, it is promoted.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 
@@ -43,7 +41,7 @@ class MemberExists(DFSError):
     exit_code = 4
 
 
-Watch = Callable[[MemberInfo, int], None]
+type Watch = Callable[[MemberInfo, int], None]
 
 
 class Membership:

@@ -4,8 +4,6 @@ The leader's tables are streamed into an upload, which is then read back.  Memor
 compress, encrypt and hash.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from attrs import evolve
@@ -23,6 +21,7 @@ from dfs.protocol.errors import ClusterFull, InternalError, Unavailable
 from dfs.protocol.metadata_backup_file import BLOCK, BackupHead, seal_block
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime.concurrency import pause
+lazy from dfs.client.admin.metadata_backup_check import BackupCheck
 
 PARALLEL_CHUNKS = 2  # chunks in flight
 REPORTS_TIMEOUT = 30.0  # seconds to wait until a new leader knows the space of all disks
@@ -113,8 +112,6 @@ class MetadataBackups:
         """Download the new backup and verify it, before it replaces an older one.  Returns the length of the snapshot
         stream.
         """
-        from dfs.client.admin.metadata_backup_check import BackupCheck  # here, because it delays every command
-
         context = evolve(self._context, is_proof=True)
         runtime = self._context.runtime
         check = BackupCheck(opened)

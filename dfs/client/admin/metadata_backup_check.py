@@ -1,7 +1,5 @@
 """Compares a backup of the metadata with the state hash of its tables.  It takes long, so it runs on a thread."""
 
-from __future__ import annotations
-
 from typing import cast
 
 from dfs.kv.interfaces import Batch, IKeyValueStore

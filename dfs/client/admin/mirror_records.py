@@ -1,7 +1,5 @@
 """Reads and changes the metadata's records of mirrors and their lag.  dfs.client.backup does the copying."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -16,6 +14,7 @@ from dfs.health.words import count
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Unavailable
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, MIRROR_NAME
+lazy from dfs.protocol.security.backup_keys import chosen_key
 
 ALARM_AFTER = DEFAULT_ALARM_MS / 1000
 DISK_WORDS: dict[m.RemovableState, Any] = {
@@ -130,8 +129,6 @@ class MirrorRecords:
         :param user: who may run it besides admins.  This user needs the rights to read and list all names.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         """
-        from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
-
         check_name(user or "-")
         await self._check_one_key(name, key)
         chosen = chosen_key(key, self._context.runtime.entropy)

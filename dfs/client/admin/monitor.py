@@ -3,8 +3,6 @@
 Nothing here waits for an election or for a dead server: what does not answer within seconds is left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 

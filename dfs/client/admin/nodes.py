@@ -1,7 +1,5 @@
 """``fs.operator``: the states of chunk servers, decommissioning, rebalancing, and the cluster's events."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from dfs.client.context import Context

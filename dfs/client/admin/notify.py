@@ -1,7 +1,5 @@
 """The targets that are notified of problems or of the events of buckets, and the rules for those events."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from urllib.parse import urlsplit

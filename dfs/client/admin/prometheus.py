@@ -3,8 +3,6 @@
 A cluster that does not answer is a value too, ``dfs_up 0``: that is what alerts are for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate
 from typing import Any
@@ -43,8 +41,8 @@ MIRROR_FIGURES = (
 )
 UPPER_ENDS = (*map(str, BOUNDS), "+Inf")
 ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
-Labels = Mapping[str, str]
-Sample = tuple[Labels, float]
+type Labels = Mapping[str, str]
+type Sample = tuple[Labels, float]
 
 
 @frozen

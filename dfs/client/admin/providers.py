@@ -1,7 +1,5 @@
 """The OpenID Connect providers with which people sign in: ``fs.providers``."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Iterable
 
@@ -23,6 +21,8 @@ from dfs.protocol.messages.sign_on import (
 )
 from dfs.protocol.messages.users import MAX_CHOSEN
 from dfs.protocol.security.logins import Login
+lazy from dfs.client.oidc.claims import parse_claim_rule  # TLS and HTTP would slow down each command's start
+lazy from dfs.client.oidc.discovery import discovered
 
 
 class Providers:
@@ -50,9 +50,6 @@ class Providers:
         :param lifetime: seconds for which a sign-in lasts; by default twelve hours.
         :param authority: certificates in PEM that are trusted for this provider.
         """
-        from dfs.client.oidc.claims import parse_claim_rule  # TLS and HTTP would slow down each command's start
-        from dfs.client.oidc.discovery import discovered
-
         texts = [rules] if isinstance(rules, str) else rules
         parsed = tuple(dict.fromkeys(rule for text in texts for rule in parse_claim_rule(text)))
         lifetime_ms = SIGN_IN_LIFETIME_MS if lifetime is None else int(lifetime * 1000)

@@ -6,11 +6,8 @@ It needs no leader: during an election ``leader`` is null and the rest is what t
 nodes last knew.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from types import MappingProxyType
 from typing import Any, cast
 
 from attrs import asdict, evolve, field, frozen
@@ -57,7 +54,7 @@ from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.timeout import wait_at_most
 
-Via = Login | LeaderCaller | None
+type Via = Login | LeaderCaller | None
 """How to reach the members: by new connections with a login, or by a caller that keeps its connections."""
 
 STATUS_TIMEOUT = 2.0
@@ -167,7 +164,7 @@ def _address(views: Sequence[Status], name: str | None) -> str | None:
     return next((each.address for each in best_view(views).members if each.name == name), None) if name else None
 
 
-def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyType({})) -> dict[str, Any]:
+def merge(views: Sequence[Status], problems: Mapping[str, str] = frozendict()) -> dict[str, Any]:
     """The document of ``--json``: the leader's view where there is one, else that of the highest term.
 
     :param problems: by address, why a node gave no answer.

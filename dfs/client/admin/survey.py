@@ -3,8 +3,6 @@
 A long file comes in several parts, one after the other; nothing here keeps more than a page.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping
 
 from attrs import evolve, frozen
@@ -17,7 +15,7 @@ from dfs.protocol.values import NodeState
 PAGE_SIZE = 500
 MAX_SEEN = 200_000  # ids that are remembered, so that shared content is shown once
 
-IsOutdated = Callable[[SurveyPage], Awaitable[bool]]
+type IsOutdated = Callable[[SurveyPage], Awaitable[bool]]
 
 
 @frozen

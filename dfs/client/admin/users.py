@@ -1,7 +1,5 @@
 """Users, their rights and keys, and the cluster's protection: ``fs.users``.  Most of it is for admins."""
 
-from __future__ import annotations
-
 import builtins
 import hmac
 import re
@@ -39,7 +37,7 @@ SIGNING_KEY_LIFE = 5.0  # seconds for which a signing key is not asked for again
 MAX_SIGNING_KEYS = 1024
 MAX_ATTEMPTS = 20  # of a change that other admins get in the way of
 
-Allow = Iterable[str | Rule]
+type Allow = Iterable[str | Rule]
 
 
 def parse_rule(text: str) -> Rule:

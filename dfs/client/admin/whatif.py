@@ -3,8 +3,6 @@
 A lost server never comes back, nor do its disks.  Replicas on servers that are dead already do not count.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Implements the calls of ``fs.mirrors`` that copy.  Mirrors documents them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext
 from typing import Any

@@ -4,8 +4,6 @@ A check that reads all files also gives the cluster its outcome, as the weekly t
 until a later check finds none.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator
 from functools import partial

@@ -1,7 +1,5 @@
 """The text of the file that holds a backup key.  Whoever finds it years later learns what it is, and how to use it."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from dfs.client.backup.stored_targets import Target

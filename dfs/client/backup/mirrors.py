@@ -1,7 +1,5 @@
 """``fs.mirrors``: copies of top folders in other places (doc/backups.md)."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Callable, Iterable, Sequence
 
@@ -22,6 +20,7 @@ from dfs.client.results import (
 from dfs.health.mirror_status import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.security.logins import Login
+lazy from dfs.client.backup import calls
 
 __all__ = ["MirrorStatus", "Mirrors", "Target"]
 
@@ -32,8 +31,6 @@ class Mirrors(MirrorTargets):
     # The calls import the copying when they run, so that programs that make no backup start sooner.
 
     async def _probe(self, target: m.MirrorTarget, secrets: m.TargetSecrets, prepares: bool) -> m.TargetVerdict:
-        from dfs.client.backup import calls
-
         return await calls.probe_target(self._context, target, secrets, prepares)
 
     async def run(
@@ -69,8 +66,6 @@ class Mirrors(MirrorTargets):
         :param limit: bytes a second.
         :param told: is called for each name that fails.
         """
-        from dfs.client.backup import calls
-
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
         return await calls.run_mirror(
@@ -109,8 +104,6 @@ class Mirrors(MirrorTargets):
         :param repair: copy what is missing or different.  Nothing is deleted.
         :param found: is called with each difference.
         """
-        from dfs.client.backup import calls
-
         transfer = calls.transfer_options(
             self._context, parallel, checksum=not quick, endpoint_url=endpoint_url, profile=profile
         )
@@ -146,8 +139,6 @@ class Mirrors(MirrorTargets):
         :param found: is called with each file, before ``approve``.
         :raises PreconditionFailed: ``approve`` has returned False.
         """
-        from dfs.client.backup import calls
-
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, found)
         folder = bucket and under(bucket.removesuffix("/"))
@@ -193,8 +184,6 @@ class Mirrors(MirrorTargets):
         :param told: is called for each file, and for everything that fails.
         :raises PermissionDenied: the backup was made with another key.
         """
-        from dfs.client.backup import calls
-
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
         return await calls.restore_mirror(
@@ -224,8 +213,6 @@ class Mirrors(MirrorTargets):
         :param folder: ``dfs:FOLDER``, or the absolute path of a folder of this machine.  It gets the files.
         :param without_locks: go on although the bucket had object lock, and this folder does not lock new files.
         """
-        from dfs.client.backup import calls
-
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
         return await calls.restore_folder(
@@ -255,8 +242,6 @@ class Mirrors(MirrorTargets):
         :param folder: ``dfs:FOLDER`` that has the files of one bucket's copy, if they are not in that bucket.
         :param force: where the copy has another version, take that.
         """
-        from dfs.client.backup import calls
-
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
         return await calls.restore_lost_files(
@@ -279,8 +264,6 @@ class Mirrors(MirrorTargets):
         :param copy: the address of a target, or the name of a mirror that has a stored one.
         :param told: is called for each bucket or file that cannot be read.
         """
-        from dfs.client.backup import calls
-
         transfer = calls.transfer_options(self._context, None, endpoint_url=endpoint_url, profile=profile)
         return await calls.try_mirror(self._context, copy, key, login, transfer, calls.MirrorRecorder(told))
 
@@ -299,7 +282,5 @@ class Mirrors(MirrorTargets):
         :param every: list all.  By default there is one for each hour of the last day, and one for each day before.
         :param key: the backup key, if the copy is encrypted.
         """
-        from dfs.client.backup import calls
-
         transfer = calls.transfer_options(self._context, None, endpoint_url=endpoint_url, profile=profile)
         return await calls.mirror_times(self._context, copy, login, transfer, every, key)

@@ -1,7 +1,5 @@
 """The options of a mirror, and the runtime, clients and observer that its caller provides."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
@@ -25,7 +23,7 @@ from dfs.runtime.interfaces import Runtime
 POLL_INTERVAL = 10.0  # seconds between two looks for changes, unless an interval is given
 MIRROR_NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,63}", re.ASCII)
 
-Connect = Callable[[], AbstractAsyncContextManager[BaseClient]]
+type Connect = Callable[[], AbstractAsyncContextManager[BaseClient]]
 """Gives a client to enter, such as a new one or ``nullcontext(client)``.  It is called again after an outage."""
 
 

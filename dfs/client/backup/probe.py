@@ -6,8 +6,6 @@ Each test of a bucket writes an object with a name of its own.  A shared name wo
 B2 may put a write before the delete that another process has made of that key within the last second.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ This is the only delete at a target that goes by a listing.  So it asks first, a
 lose more than half of its files.  It leaves alone what a later round will delete or hold back.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 from dfs.client.backup.options import Setup
@@ -30,7 +28,7 @@ from dfs.protocol.messages.mirrors import RESTORED, waiting
 from dfs.runtime.concurrency import for_each
 from dfs.runtime.errors import CommandFailed
 
-Ask = Callable[[str], Awaitable[None]]
+type Ask = Callable[[str], Awaitable[None]]
 """Is awaited with a sentence that says what would be deleted.  It raises to prevent that."""
 
 

@@ -3,8 +3,6 @@
 No round does that, because ransomware that rewrites all files would push the good ones out.  So the owner is asked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Runs a mirror to its stored target, and tests a target for the leader.  `dfs serve` does both."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.client.backup.options import MirrorOptions, Setup

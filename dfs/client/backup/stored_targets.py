@@ -2,8 +2,6 @@
 command and the console only show what these calls return.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
@@ -22,6 +20,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, Unavailable, UnknownRequest, VersionMismatch, error_of
 from dfs.runtime.concurrency import pause
 from dfs.runtime.units import format_size
+lazy from dfs.protocol.security.backup_keys import BackupKey, chosen_key
 
 S3 = "s3://"
 MIN_RATE_LIMIT = 10_000  # bytes a second
@@ -179,8 +178,6 @@ class MirrorTargets(MirrorRecords):
         :param key: the backup key, for a target that holds an encrypted backup already.
         :raises DFSError: the target cannot be used.
         """
-        from dfs.protocol.security.backup_keys import BackupKey  # here, so that other commands start sooner
-
         stored, secrets = stored_form(target)
         backup_key = BackupKey.parse(key) if key else None
         if backup_key and encrypt:
@@ -193,8 +190,6 @@ class MirrorTargets(MirrorRecords):
 
     def new_key(self) -> str:
         """Make a backup key for :meth:`set_up`, so that it can be stored before a mirror uses it."""
-        from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
-
         return chosen_key("", self._context.runtime.entropy).line()
 
     async def set_up(
@@ -227,8 +222,6 @@ class MirrorTargets(MirrorRecords):
         :param on_tested: is called when the target has passed.  After an error before that, no mirror was added.
         :raises FileExists: a mirror has this name, or the target holds the copy of another one.
         """
-        from dfs.protocol.security.backup_keys import chosen_key  # here, so that other commands start sooner
-
         for text in (name, "-" if folder is None else folder, user or "-"):
             check_name(text)
         stored, secrets = stored_form(target)

@@ -4,8 +4,6 @@ Each disk is a mirror of its own, with its own snapshot, time, test and alarm.  
 mirror.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from itertools import count

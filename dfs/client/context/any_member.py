@@ -4,8 +4,6 @@ Any member's answer is as new as the leader's (it asks the leader how far to rea
 highest of these goes with each further read, so a client never sees an older state than before, whoever answers (R49).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import define

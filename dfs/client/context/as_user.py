@@ -1,7 +1,5 @@
 """Lets a gateway send requests on behalf of a user.  They share its connections, and the metadata checks the rights."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

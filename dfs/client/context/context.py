@@ -1,7 +1,5 @@
 """The state that all operations of one client share, and how they send requests to the metadata servers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from functools import partial

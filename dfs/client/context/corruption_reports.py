@@ -1,7 +1,5 @@
 """Reports replicas that look corrupt to the leader (S11), while the read goes on with another replica."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredList

@@ -1,7 +1,5 @@
 """The login of one client: given, or looked for before the first request (see :mod:`dfs.client.logins`)."""
 
-from __future__ import annotations
-
 from attrs import define, evolve
 
 from dfs.client import logins

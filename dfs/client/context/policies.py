@@ -1,7 +1,5 @@
 """Decides how many copies a new file gets: what its writer asks for, or else what the policy of its folder says."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dfs.protocol.messages import FolderPolicy, GetPolicy

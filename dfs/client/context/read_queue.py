@@ -4,8 +4,6 @@ A cached read takes less time than the way to a thread and back.  So the reads o
 its timeout, and the opening of a segment.  A lone read waits for nobody.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from itertools import groupby

@@ -1,8 +1,6 @@
 """Tracks how fast each chunk server has lately delivered bytes to this client, whatever the cause: link, disk or
 load."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Retries with exponential backoff: how long an operation has been failing, and the pause before the next attempt."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from twisted.internet.defer import Deferred

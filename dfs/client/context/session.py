@@ -9,8 +9,6 @@ Metadata remembers 64 answers above the floor.  One slow operation keeps the flo
 once 64 later ones have answers: so beyond SEQUENCE_WINDOW numbers above the floor another session is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

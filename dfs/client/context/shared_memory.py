@@ -6,8 +6,6 @@ client is idle.  After a put that did not succeed, a disk may still be written f
 no more slots, and ends with the last one.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from typing import Any
 

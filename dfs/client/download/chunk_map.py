@@ -5,8 +5,6 @@ Extents and chunks are fetched from metadata by pages, when they are needed.  Sm
 and a walk fetches them in batches, so that each costs no request of its own.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from bisect import bisect_right
@@ -43,7 +41,7 @@ CHUNKS_PER_PAGE = 64  # chunks that are listed at once; as many such pages are k
 EXTENTS_PER_PAGE = 256  # extents that are listed at once
 MAX_REPLACEMENTS = 10  # how often a file may be replaced while it is read
 
-ReadSmall = Callable[[FileInfo, ChunkInfo], Coroutine[Deferred[Any], Any, bytes | None]]
+type ReadSmall = Callable[[FileInfo, ChunkInfo], Coroutine[Deferred[Any], Any, bytes | None]]
 """Reads the only chunk of some content in a batch with others.  It gives None if that needs a read of its own."""
 
 

@@ -10,8 +10,6 @@ file that looks whole and is not.  Until then only its owner may read a file tha
 To a stream (stdout) chunks are fetched ahead in parallel and written in order.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import posixpath

@@ -4,8 +4,6 @@ A program tells neither how far it will read nor when it has stopped.  So the re
 in order, and ends at a jump or a stall.  One file of a client has it at a time, which bounds the memory.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from twisted.internet.defer import Deferred

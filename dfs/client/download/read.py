@@ -4,8 +4,6 @@ A chunk is read from one of its copies, or from its shards.  When that fails its
 its retry budget ends.  The new answer may name another scheme, because chunks are converted while they are read.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from attrs import evolve

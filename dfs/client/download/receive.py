@@ -8,8 +8,6 @@ of it is written after :meth:`ChunkSink.finished` came back, so the next replica
 are never mixed with it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

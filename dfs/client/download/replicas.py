@@ -6,8 +6,6 @@ Whoever answers later is told to stop before its first block came, so two
 replicas never write to one destination.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

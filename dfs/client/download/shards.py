@@ -11,8 +11,6 @@ is decoded.  If one fails or is silent, other shards stand in for it:
 Under a partial grant the other shards come blinded (doc/adr/partial-grants.md).  The range decodes all the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -37,9 +35,9 @@ DECODE_WINDOW = 2 << 20  # bytes of each shard that are held at once to decode a
 SHUN_SECONDS = 5.0  # seconds for which a server is asked last after others had to stand in for its silence
 DECODED = -1  # in place of a position: the same bytes, made from other shards
 
-Pieces = list[memoryview]
-Moved = Callable[[], None]
-Reader = Callable[[Moved], Coroutine[Deferred[Any], Any, Pieces | None]]
+type Pieces = list[memoryview]
+type Moved = Callable[[], None]
+type Reader = Callable[[Moved], Coroutine[Deferred[Any], Any, Pieces | None]]
 """Gets some bytes, or None if that fails.  It calls its argument whenever bytes come."""
 
 

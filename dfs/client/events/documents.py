@@ -1,7 +1,5 @@
 """The JSON of an event.  The feed does not know who made a change, nor from where, so those fields are empty."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import quote_plus
@@ -11,7 +9,7 @@ from dfs.client.s3_formats.s3_metadata import DEFAULT_TYPE, META, RESERVED
 from dfs.client.watch import FileEvent
 from dfs.protocol.messages.history import ChangeKind
 
-Document = dict[str, Any]
+type Document = dict[str, Any]
 
 ABOVE_MINIO = 1 << 62
 """Added to sequencers.  MinIO's are nanoseconds since 1970, and a receiver that has kept them drops lower ones."""

@@ -11,8 +11,6 @@ event, and must lose none.  So after MAX_REFUSALS tries the sender looks ahead: 
 taken.  Those before that one get a last try.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby
@@ -63,7 +61,7 @@ class Receiver(Protocol):
     def close(self) -> None: ...
 
 
-Connect = Callable[[m.NotifyTarget], Receiver]
+type Connect = Callable[[m.NotifyTarget], Receiver]
 
 
 class _Due(NamedTuple):

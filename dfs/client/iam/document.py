@@ -1,8 +1,6 @@
 """Parses the JSON of IAM policies into statements, for users and buckets alike, and has the errors for bad ones.
 Pure."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The JSON objects in which MinIO describes users and keys, in admin calls and in its export.  Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, datetime, timedelta

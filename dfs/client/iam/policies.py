@@ -4,8 +4,6 @@ Where dfs cannot enforce a document exactly it allows less or denies more, and n
 a document with a gap, and an import reports it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -4,8 +4,6 @@ It can allow only to get, list, put and delete objects.  A pattern such as ``s3:
 that it matches, and guests reach no version.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

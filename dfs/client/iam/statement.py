@@ -1,7 +1,5 @@
 """Parses and writes one statement of an IAM document, for the policies of users and of buckets alike.  Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ Only the note for the status is removed.  The folder's record still says that a 
 not take what the source lacks for deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dfs.client.base import BaseClient

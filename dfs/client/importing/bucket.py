@@ -1,7 +1,5 @@
 """The import of one bucket: its folder, its settings, and the passes over its versions."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Implements ``fs.import_from``.  Client documents it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -5,8 +5,6 @@ written later gets an id of its own.  No lock is bypassed, and MinIO's forced de
 ``a``, is never sent.
 """
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64encode
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 All sizes are bytes on the disks, with copies and parity, unless a name says otherwise.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Parses the ZIP of users, groups and policies that MinIO's export-iam gives.  Pure; nothing is unpacked to a disk."""
 
-from __future__ import annotations
-
 import io
 import zipfile
 import zlib

@@ -5,8 +5,6 @@ versioning on therefore replaces the null version when it ends, however late tha
 version by its id would erase the new one.  S3 does not show such requests, but MinIO's metrics count them.
 """
 
-from __future__ import annotations
-
 import re
 
 from dfs.client.importing.listing import BadAnswer

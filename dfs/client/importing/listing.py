@@ -3,8 +3,6 @@
 boto3 cannot be used for this: it sorts versions and delete markers into two lists, and so loses their order.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping

@@ -21,8 +21,6 @@ Of two moves of a bucket, the later one takes over.  A write expects a certain f
 tell a delete marker from no version at all, so both would store such a name.  A lock would hold up a run after a kill.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Sequence
 
 from attrs import Factory, define, evolve, frozen

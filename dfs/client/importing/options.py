@@ -1,7 +1,5 @@
 """The options of an import, and the observer that receives its events."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import urlsplit
 

@@ -4,8 +4,6 @@ An imported version carries the id of the import and a fingerprint of the origin
 version was written to dfs, and puts its name into conflict.  All lists here have the oldest version first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from itertools import pairwise
 
@@ -18,7 +16,7 @@ from dfs.client.sync.objects import is_copy_of_object
 from dfs.protocol.messages import ExpiryRule, FileInfo, Version
 from dfs.protocol.values import TAG, Lock, Properties
 
-Pair = tuple[SourceVersion, Version]
+type Pair = tuple[SourceVersion, Version]
 SLACK_MS = 2000  # between the clock that dates a delete marker and the one by which a file expires
 
 

@@ -3,8 +3,6 @@
 MinIO believes the headers of any proxy, and dfs only those of a proxy in --trusted-proxy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dfs.protocol.messages import Statement

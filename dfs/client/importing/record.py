@@ -1,7 +1,5 @@
 """The record that a folder keeps of its import.  It is one of the folder's properties, so any machine can continue."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,10 +1,7 @@
 """One run of an import.  It surveys all buckets, copies them, brings the users, and then compares both sides anew."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING
 
 from attrs import evolve
 
@@ -23,12 +20,14 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
+lazy from dfs.client.importing.bucket import BucketImport
+lazy from dfs.client.importing.in_flight import CLUSTER_METRICS, MAX_METRICS_LENGTH
+lazy from dfs.client.importing.settings import ADMIN_API
+lazy from dfs.client.sync.boto_service import BotoService
+lazy from dfs.client.sync.bucket import ADDRESS_HINT, UNANSWERED, Bucket
+lazy from dfs.client.sync.s3 import FromBucket
 
-if TYPE_CHECKING:
-    from dfs.client.importing.bucket import BucketImport
-    from dfs.client.sync.boto_service import BotoService
-
-Confirm = Callable[[str], Awaitable[None]]
+type Confirm = Callable[[str], Awaitable[None]]
 
 # Bytes and versions a second, as assumed for the length of a move.
 BYTE_RATE = 100e6
@@ -56,8 +55,6 @@ async def run_import(
         hint = "`dfs sync s3:// dfs:` copies the current objects with the rights that you have"
         raise PermissionDenied("permission denied: only an admin can import", hint)
     async with open_service(evolve(options.transfer, endpoint_url=options.url), runtime, observer.warn) as service:
-        from dfs.client.sync.bucket import ADDRESS_HINT
-
         try:
             return await _Import(client, service, options, runtime, observer).run(confirm)
         except DFSError as error:
@@ -158,10 +155,6 @@ class _Import:
 
     async def _open(self) -> set[str]:
         """Find the buckets, and return their names."""
-        from dfs.client.importing.bucket import BucketImport
-        from dfs.client.sync.bucket import Bucket
-        from dfs.client.sync.s3 import FromBucket
-
         service = self._service
         options = self._options
         try:
@@ -211,14 +204,10 @@ class _Import:
         raise Unavailable("the cluster does not tell how much room it has", "see `dfs status`, and run this again")
 
     async def _info(self) -> bytes:
-        from dfs.client.importing.settings import ADMIN_API
-
         return await self._service.document("minio", {}, MAX_ARCHIVE, f"{ADMIN_API}info")
 
     async def _deployment_id(self) -> str:
         """Ask for MinIO's id.  It is "" for keys that are not those of an admin."""
-        from dfs.client.sync.bucket import UNANSWERED
-
         try:
             return _deployment_in(await self._info())
         except UNANSWERED:  # a move and the import of users ask again, and report it
@@ -264,9 +253,6 @@ class _Import:
 
     async def _check_metrics(self) -> None:
         """Refuse the move now if it could not see later whether uploads are under way."""
-        from dfs.client.importing.in_flight import CLUSTER_METRICS, MAX_METRICS_LENGTH
-        from dfs.client.sync.bucket import UNANSWERED
-
         try:
             await self._service.metrics(CLUSTER_METRICS, MAX_METRICS_LENGTH)
         except UNANSWERED as error:
@@ -308,8 +294,6 @@ class _Import:
         space.check_move(drives, cost, at_once, reclaimable)
 
     async def _users(self) -> None:
-        from dfs.client.importing.settings import ADMIN_API
-
         service = self._service
         observer = self._observer
         if not service.is_minio:

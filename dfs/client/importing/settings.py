@@ -4,8 +4,6 @@ dfs.
 A value is None where nothing is set.  Values of both sides are in the terms of dfs, so they can be compared.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from abc import ABC, abstractmethod

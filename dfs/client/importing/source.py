@@ -1,7 +1,5 @@
 """Reads the versions of a bucket at the source, key by key.  It sends only GET and HEAD."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from itertools import groupby

@@ -5,8 +5,6 @@ It is a note and not an alarm.  A container without a volume is fine for a trial
 change of the leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dfs.client.base import BaseClient

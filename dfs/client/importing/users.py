@@ -8,8 +8,6 @@ The cluster also keeps a note on each user, group and key: a digest of what the 
 outlives them.  So what was changed or removed here stays so, unless the source has ended it since: then it is disabled.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Awaitable, Callable

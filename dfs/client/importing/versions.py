@@ -4,8 +4,6 @@ Many names are worked on at once, but the versions of one name in their order.  
 expects to replace, so it fails if an application was faster.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial

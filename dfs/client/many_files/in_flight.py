@@ -1,7 +1,5 @@
 """Bounds the files of a tree that move side by side: by their bytes, and in a download also by the link."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 

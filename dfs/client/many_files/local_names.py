@@ -4,8 +4,6 @@ Disks ignore case (exFAT, macOS), the Unicode form (macOS, ZFS) or final dots an
 and some for single folders.  So names that are *similar* are tried on the disk itself.  Other names cost no call.
 """
 
-from __future__ import annotations
-
 import posixpath
 import secrets
 import unicodedata

@@ -7,8 +7,6 @@ At most ``parallel`` files are in flight, and :mod:`dfs.client.many_files.in_fli
 Small files that are downloaded leave their place to others while they wait for the sync of their group.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -53,8 +51,8 @@ from dfs.runtime.locks import Lock, Semaphore, locked
 GROUP_SECONDS = 0.5
 """How long small files wait at most for others to share their sync."""
 
-OnFileDone = Callable[[Ended], None]
-PathOf = Callable[[FileInfo], Awaitable[str]]
+type OnFileDone = Callable[[Ended], None]
+type PathOf = Callable[[FileInfo], Awaitable[str]]
 """Gives the path for a file of the cluster, its folder made.  Raises LocalFileError where it has none."""
 
 

@@ -1,7 +1,5 @@
 """Uploads, downloads, deletes or renames many files with one call, as ``--recursive`` does."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable

@@ -4,8 +4,6 @@ Links, unfinished downloads, what is no regular file, folders of clusters and se
 are named and passed over.  Nothing is held but the folders that are open and one page of names.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Collection, Iterator

@@ -1,7 +1,5 @@
 """Maps the claims of an OpenID Connect token to a person and the provider's rules that they meet.  Pure."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator, Mapping
@@ -13,7 +11,7 @@ from dfs.protocol.messages import ClaimRule, Person, Provider, is_policy_name
 MAX_NAME = 64  # bytes, as that of a user
 SHOWN_NAMES = ("preferred_username", "email", "sub")
 
-Claims = Mapping[str, object]
+type Claims = Mapping[str, object]
 
 
 def parse_claim_rule(text: str) -> list[ClaimRule]:

@@ -1,7 +1,5 @@
 """Signing in by the device flow (RFC 8628).  A gateway talks to the provider, since only it has the client's secret."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """The addresses that a provider publishes (OpenID Connect Discovery 1.0).  They are read when an admin adds it."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import ssl

@@ -1,7 +1,5 @@
 """Fetches one JSON answer over HTTP, bounded in size and time.  It follows no redirect.  Everything here blocks."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

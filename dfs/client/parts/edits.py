@@ -7,8 +7,6 @@ reasons only, which keep a file cheap after any number of edits:
 - The cluster frees a content only as a whole.  So an edit that leaves less than half of one in use stores that rest.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence

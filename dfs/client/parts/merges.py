@@ -4,8 +4,6 @@ A merge only makes later reads cheaper.  So whatever keeps it from being prepare
 (doc/adr/merges.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 

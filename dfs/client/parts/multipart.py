@@ -10,8 +10,6 @@
 Any client may send parts.  An upload that gets none for ``DFS_UPLOAD_TTL`` is aborted.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress

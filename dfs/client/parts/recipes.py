@@ -5,8 +5,6 @@ appends of one second share a recipe.  A recipe that is missed is stored with th
 `dfs fsck --repair`.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from weakref import WeakKeyDictionary

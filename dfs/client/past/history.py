@@ -1,7 +1,5 @@
 """The past of folders: moments, differences, windows, snapshots and the feed of changes (doc/history.md)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
@@ -39,7 +37,7 @@ __all__ = [
 
 PARALLEL_REQUESTS = 32  # requests that erase or purge
 
-Past = str | datetime | Moment
+type Past = str | datetime | Moment
 """A time as people type it, the label of a snapshot, a datetime, or a moment that was found before."""
 
 

@@ -1,7 +1,5 @@
 """Parses times as people type them: ``10m``, ``2 hours ago``, ``yesterday``, ``2026-03-01T12:00``."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 

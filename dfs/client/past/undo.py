@@ -4,8 +4,6 @@ Programs call :meth:`dfs.client.past.history.History.undo`, which finds the diff
 it expects, so a name that has changed meanwhile is not touched.
 """
 
-from __future__ import annotations
-
 import enum
 import os
 import pickle

@@ -1,7 +1,5 @@
 """S3 versions and object lock (doc/history.md)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 

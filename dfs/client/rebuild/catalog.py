@@ -9,14 +9,13 @@ are hashed, with a key that is only in memory.
 In a Python without ``sqlite3`` all of it stays in memory.
 """
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from hashlib import blake2b
 from itertools import count, groupby
 from operator import attrgetter
+lazy import sqlite3  # some Pythons lack it
 
 from attrs import evolve, frozen
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -34,7 +33,7 @@ CACHE_KIB = 32 << 10
 PAGE_SIZE = 256
 NONCE_LENGTH = 12
 
-Naming = tuple[str, str]
+type Naming = tuple[str, str]
 """The name under which a file is to be recovered, and the reason if that is not its own."""
 
 
@@ -62,8 +61,6 @@ class _TemporaryStore:
     """
 
     def __init__(self) -> None:
-        import sqlite3  # here, because some Pythons lack it
-
         self._error = sqlite3.Error
         with self._translated():
             self._database = sqlite3.connect("", isolation_level=None, check_same_thread=False)

@@ -1,7 +1,5 @@
 """Compares the files in the metadata with the replicas in the chunk servers' indexes.  No footer is read."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 from attrs import frozen
@@ -14,7 +12,7 @@ from dfs.protocol.values import LOST
 
 PAGE_SIZE = 500
 
-Ask = Callable[[object], Awaitable[object]]
+type Ask = Callable[[object], Awaitable[object]]
 
 
 @frozen

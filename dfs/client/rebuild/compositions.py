@@ -4,8 +4,6 @@ A composed file is whole when recipes give each of its rows, the content of each
 file's digest.  Of the states of a growing file only the last whole one is recovered, and later ones are reported.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
@@ -15,7 +13,7 @@ from dfs.client.rebuild.recovery import Candidate
 from dfs.protocol.messages import Recipe, RecipeRow
 from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
 
-Stored = tuple[FileId, Recipe]
+type Stored = tuple[FileId, Recipe]
 """A recipe with the id of the content that holds it."""
 
 

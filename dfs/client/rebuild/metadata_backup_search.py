@@ -4,8 +4,6 @@ Only a footer tells that a file is a backup.  So the search goes down from the h
 file, and stops at the first backup.  It costs what was stored since that backup, and needs no note that could be lost.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

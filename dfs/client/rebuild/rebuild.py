@@ -10,8 +10,6 @@ Each step may be repeated, and so may the whole: what is recorded already is fou
 was missing.  Nothing is ever deleted here.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Sequence
 from contextlib import suppress

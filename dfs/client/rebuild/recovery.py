@@ -25,8 +25,6 @@ begun, or renamed, or lost the race for the name, or won it against one that nev
 kept under ``lost+found/``, and the report says so.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from collections.abc import Iterable, Sequence

@@ -5,8 +5,6 @@ and lengths.  *Footers* also have names and hashes, and each costs a seek, so ca
 need.  All servers are asked at the same time, and memory holds two pages of each.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """CORS rules, which say which web pages may use a bucket.  Each is a query string in the folder's properties.  Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from urllib.parse import parse_qs, urlencode

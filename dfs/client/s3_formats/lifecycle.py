@@ -3,8 +3,6 @@
 A rule is taken whole or refused, also if it is disabled.  To ignore a part of it could delete more than was asked for.
 """
 
-from __future__ import annotations
-
 import re
 from copy import deepcopy
 from xml.etree.ElementTree import Element

@@ -3,8 +3,6 @@
 ``x-amz-meta-KEY`` is the own property KEY.  What only S3 knows has keys that begin with ``dfs.s3.``.
 """
 
-from __future__ import annotations
-
 import mimetypes
 import re
 from base64 import b64encode

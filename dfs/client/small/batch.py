@@ -1,7 +1,5 @@
 """What batches of copies and of shards have in common: their grants, and the stream that carries one to a server."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.client.context import Context

@@ -7,8 +7,6 @@ Callers that come one by one to a quick server would still travel alone.  That i
 through later steps.  So a batch may be told to gather until it has half as many parts as are in those steps.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Coroutine, Hashable, Sequence
 from typing import Any

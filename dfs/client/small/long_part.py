@@ -5,8 +5,6 @@ reserved id.  It shares that request with nobody.  After any failure it is sent 
 the reason.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import evolve

@@ -4,8 +4,6 @@ A batch that is asked for again, for its answer was lost, is the same operation,
 its own outcome; one that advises to try again is tried again in a later batch, until patience ends.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

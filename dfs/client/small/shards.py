@@ -3,8 +3,6 @@
 The files were coded and proven as any chunk is (:mod:`dfs.client.upload.stripe`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.client.context import Context

@@ -8,8 +8,6 @@ the file (doc/adr/reserved-ids.md).  In a coded folder a medium file is sent as 
 After any failure the file is uploaded like a large one, which tries again or finds the reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial

@@ -6,8 +6,6 @@ the same lock, so that two downloads of one tree never write to one file.
 A group shares two syncs, where the file system allows that: one for all bytes, and then one for all names.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress

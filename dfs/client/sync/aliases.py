@@ -8,8 +8,6 @@ do, so their listing is merged with that of the other objects without holding ei
 The alias of a long path is its beginning and a hash.  A small object beside it, its *label*, has the whole path.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import unicodedata

@@ -3,8 +3,6 @@
 boto3 finds endpoint and credentials, and signs.  It sends each request once.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Callable, Iterator, Mapping

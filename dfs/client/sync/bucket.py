@@ -4,8 +4,6 @@ Only what all services offer is needed; test/services.py has their differences. 
 cannot be parsed, raises BadAnswer, which concerns that one request.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from abc import ABC, abstractmethod

@@ -8,8 +8,6 @@ Nobody may do more in the new bucket than in the old one.  So what opens a bucke
 that limits it, and what is not carried is named.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
@@ -29,7 +27,7 @@ from dfs.protocol.messages.public import merged
 from dfs.protocol.redundancy import Policy
 from dfs.protocol.values import TAG, Properties
 
-Granted = tuple[m.Rule | m.Statement, ...]
+type Granted = tuple[m.Rule | m.Statement, ...]
 
 
 class Fate(enum.Enum):

@@ -3,8 +3,6 @@
 A program gets only DFSErrors.  It is not told of each failure unless it asks, so a call that had one raises Incomplete.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator

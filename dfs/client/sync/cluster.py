@@ -1,7 +1,5 @@
 """Copies files from this cluster to a folder of another cluster, as a mirror does."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress

@@ -5,8 +5,6 @@ followed.  A bucket has flat names, as the cluster has, so their two sorted list
 for a thousand names however many folders there are, and keeps names that no disk could hold, such as ``a//b``.
 """
 
-from __future__ import annotations
-
 import os
 import stat as modes
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
@@ -58,7 +56,7 @@ class Entry:
     changed_ns: int = 0
 
 
-Level = dict[str, Entry]
+type Level = dict[str, Entry]
 """By name; that of a folder ends in ``/``.  The name "" is the folder itself, if it would be there without files."""
 
 
@@ -388,7 +386,7 @@ def _counterpart(name: str) -> str:
     return name[:-1] if name.endswith("/") else f"{name}/"
 
 
-Listing = AsyncIterator[tuple[str, Entry]]
+type Listing = AsyncIterator[tuple[str, Entry]]
 """Paths and their entries, sorted by path."""
 
 
@@ -480,4 +478,4 @@ class FlatComparison:
                 yield path, entry
 
 
-Comparison = TreeComparison | FlatComparison
+type Comparison = TreeComparison | FlatComparison

@@ -1,7 +1,5 @@
 """Reads the object of an encrypted mirror as the file that it holds.  encryption.py has the format."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.client.errors import FileNotFound

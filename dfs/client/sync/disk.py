@@ -1,7 +1,5 @@
 """Copies and deletes files between the cluster and a folder of this machine, for a sync."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Reads an object from an S3 service, and compares it with its ETag.  A download that breaks off is continued."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

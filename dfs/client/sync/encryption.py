@@ -26,8 +26,6 @@ size that no other can have, and only for those the metadata is fetched.
 The marker of a folder stays an empty object, because some services take no other under such a name.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import struct

@@ -1,7 +1,5 @@
 """The patterns of ``--exclude``, which match as those of rsync do."""
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Sequence

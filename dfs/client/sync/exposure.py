@@ -1,7 +1,5 @@
 """Decides whether a folder is more public than the bucket that its files come from.  Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ The cluster makes these values when it stores a file, so a plain copy would get 
 file for a changed one.  So a backup saves them, and a restore sets them again.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from contextlib import suppress

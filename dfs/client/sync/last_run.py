@@ -5,8 +5,6 @@ shows that, and it moves for other reasons too.  With this note such a file is r
 note is kept on this machine, because a change of the stored file would be an event, and work for each mirror.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Callable

@@ -9,8 +9,6 @@ that comes second gets an alias, and both the present and the past stay listed.
 - A label is written before its alias, and deleted after it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ Only a few long files are copied at once.  They then arrive one after another, a
 in flight.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

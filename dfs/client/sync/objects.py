@@ -12,8 +12,6 @@ properties, because services drop, add and rewrite headers, and several have no 
 the other FORMS, and at last without the file's extended attributes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import zlib

@@ -1,7 +1,5 @@
 """The observer that receives the events of a sync or a mirror while it runs."""
 
-from __future__ import annotations
-
 from dfs.client.errors import DFSError
 from dfs.client.many_files.many import Ended
 from dfs.client.many_files.walk import Skipped

@@ -10,8 +10,6 @@ or of which file.  A *note* is a small object beside the copies that says both.
   it lists are those of the same bytes, also where their ETags are no MD5s.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import AsyncIterator

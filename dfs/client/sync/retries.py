@@ -4,8 +4,6 @@ Retries go by time, because a home line is away for seconds or minutes, however 
 and the errors that the service answers have a limit each, so a 503 just after a long outage is still repeated.
 """
 
-from __future__ import annotations
-
 from attrs import define, frozen
 
 FIRST_PAUSE = 0.25

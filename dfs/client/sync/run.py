@@ -8,8 +8,6 @@ comparison, but not from the next.  So nothing is deleted before two comparisons
 copied.  A file in a folder's place, or the reverse, is deleted once all of its replacement is there.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import AsyncIterator, Awaitable
 

@@ -4,8 +4,6 @@ An upload in parts stays open after an error that may pass, and the next attempt
 lacks.  open_uploads.py says how it is found again.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress

@@ -1,12 +1,9 @@
 """The entry point of a sync: it opens the two sides, and refuses those that look like a mistake."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -33,10 +30,9 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.errors import CommandFailed, UsageError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.threads import PoolThreads
-
-if TYPE_CHECKING:
-    from dfs.client.sync.boto_service import BotoService
-    from dfs.client.sync.s3 import BucketRoute
+lazy from dfs.client.sync.boto_service import BotoService
+lazy from dfs.client.sync.bucket import Bucket
+lazy from dfs.client.sync.s3 import BucketRoute, FromBucket, ToBucket
 
 
 async def sync(client: BaseClient, options: SyncOptions, runtime: Runtime, observer: SyncObserver) -> str:
@@ -66,7 +62,7 @@ async def open_service(
 ) -> AsyncIterator[BotoService]:
     """Connect to the S3 service that the options name, with real threads of its own.  Raises CommandFailed."""
     try:
-        from dfs.client.sync.boto_service import BotoService
+        from dfs.client.sync.boto_service import BotoService  # noqa: PLC0415 - the library may be missing
     except ModuleNotFoundError as error:
         hint = "install dfs with its extra [s3], or run `pip install boto3` where dfs is installed"
         raise CommandFailed(f"S3 needs the Python package boto3: {error}", hint) from error
@@ -171,9 +167,6 @@ class _Sides:
         """Sync one bucket, or all; returns the address of the service."""
         options = self.options
         async with open_service(options.transfer, self.runtime, self.observer.warn) as service:
-            from dfs.client.sync.bucket import Bucket
-            from dfs.client.sync.s3 import FromBucket, ToBucket
-
             shared = self.client, options.transfer, self.runtime
             kind: Callable[[str, Bucket], BucketRoute] = partial(ToBucket, *shared)
             if not options.fetches:

@@ -1,8 +1,6 @@
 """What the fakes make of batches: each part as if it had come alone."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
@@ -12,11 +10,8 @@ from dfs.protocol.errors import Cancelled, DFSError, Disconnected
 from dfs.protocol.interfaces import Block, IPut
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.values import FileId, Grant, GrantKind, file_digest
-
-if TYPE_CHECKING:
-    from dfs.client.test.fake_servers import FakeConnection
-    from dfs.client.test.fakes import FakeMetadata
-
+lazy from dfs.client.test.fake_servers import FakeConnection
+lazy from dfs.client.test.fakes import FakeMetadata
 
 OPERATION = m.Operation(bytes(16), 1, 1)
 

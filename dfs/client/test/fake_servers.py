@@ -1,11 +1,9 @@
 """Chunk servers made by hand: connections, puts and streams whose faults are scripted by node."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
@@ -18,9 +16,7 @@ from dfs.protocol.errors import Cancelled, DFSError, Disconnected, ReplicaNotFou
 from dfs.protocol.interfaces import Block, IBlockSink, Identity, IIncomingStream, IPut
 from dfs.protocol.levels import LEVEL
 from dfs.protocol.values import PIECE, Role
-
-if TYPE_CHECKING:
-    from dfs.client.test.fakes import FakeCluster
+lazy from dfs.client.test.fakes import FakeCluster
 
 
 class FakeServer:

@@ -3,8 +3,6 @@
 Everything that happens is appended to one list, ``events``; faults are scripted by kind of request or by node.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Coroutine
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """The clients for programs without a reactor: plain calls, and asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import gc

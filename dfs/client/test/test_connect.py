@@ -1,7 +1,5 @@
 """Which cluster a program reaches."""
 
-from __future__ import annotations
-
 import os
 
 from twisted.internet.defer import Deferred

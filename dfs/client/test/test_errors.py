@@ -1,7 +1,5 @@
 """What the client raises, as Python programs see it."""
 
-from __future__ import annotations
-
 import errno
 import pickle
 import traceback

@@ -1,7 +1,5 @@
 """One level of names, and patterns."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads that are given up while a thread works for them: nobody hears of the end before it has let go."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 

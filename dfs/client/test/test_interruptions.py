@@ -1,7 +1,5 @@
 """Downloads over links that are interrupted."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.test.fakes import FakeCluster

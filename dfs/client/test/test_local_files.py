@@ -38,7 +38,7 @@ class Machine:
 
 class LocalFilesTests(TestCase):
     def setUp(self):
-        from twisted.internet import reactor
+        from twisted.internet import reactor  # noqa: PLC0415 - importing it installs the reactor
 
         self.path, self.machine, threads = os.path.abspath(self.mktemp()), Machine(), PoolThreads(reactor)
         with open(self.path, "wb") as file:

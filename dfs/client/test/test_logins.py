@@ -1,7 +1,5 @@
 """Logins and rules as people write them, and which login is found."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from types import SimpleNamespace

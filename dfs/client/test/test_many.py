@@ -1,7 +1,5 @@
 """Many files with one call: each is told of, what fails is alone, what is there is passed over."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Any

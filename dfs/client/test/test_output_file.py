@@ -1,7 +1,5 @@
 """A file that is written as a local one."""
 
-from __future__ import annotations
-
 import gc
 import io
 import os

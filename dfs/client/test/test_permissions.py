@@ -1,7 +1,5 @@
 """Who may read what a download made."""
 
-from __future__ import annotations
-
 import os
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The client's smaller parts, each alone."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import AsyncIterator
 from hashlib import sha256

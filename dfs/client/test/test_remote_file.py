@@ -1,7 +1,5 @@
 """A stored file, open for reading: pieces and lines one after the other, and ranges."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any
 

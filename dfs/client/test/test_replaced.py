@@ -1,7 +1,5 @@
 """Files that end, and are followed by others, while they are read."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """Uploads that were killed go on where they stopped (S40)."""
 
-from __future__ import annotations
-
 import json
 
 from attrs import evolve

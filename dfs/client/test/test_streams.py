@@ -1,7 +1,5 @@
 """Uploads of streams do not wait for one another."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

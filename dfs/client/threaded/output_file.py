@@ -10,8 +10,6 @@ pandas), and a wrapper calls ``close`` after an exception too.  So that half a f
 some ``__exit__`` closes it.  Therefore every ``close`` that stores nothing warns, and ``commit`` never guesses.
 """
 
-from __future__ import annotations
-
 import dis
 import io
 import os

@@ -8,8 +8,6 @@ anew.  The sockets that it inherited are closed without a word to the servers, f
 reactor uses ``poll``, which keeps its list of sockets in the process; that of ``epoll`` is shared with the children.
 """
 
-from __future__ import annotations
-
 import atexit
 import inspect
 import os
@@ -34,7 +32,7 @@ from dfs.runtime.clock import install_monotonic
 from dfs.runtime.errors import SettingError
 
 type Work[T] = Callable[[], Coroutine[Deferred[Any], Any, T]]
-Finder = Callable[[api.Client], Any]
+type Finder = Callable[[api.Client], Any]
 """Finds a method, or a group of calls, at the client on the reactor's thread."""
 
 GROUP_MAKERS = frozenset({"only"})  # the calls of a group that return another group

@@ -5,8 +5,6 @@ get a fast hash just before their SHA-256, and another one where the writer woul
 are equal, the bytes have not changed in between, and the SHA-256 is theirs.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from dfs.client.errors import LocalFileError

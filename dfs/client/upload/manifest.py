@@ -6,8 +6,6 @@ durable is metadata's to say, and the local bytes are hashed again against what
 it says.  A changed local file has another key, so it never mixes with old chunks.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

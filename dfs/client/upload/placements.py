@@ -1,7 +1,5 @@
 """Asks the leader for the placements of an upload's chunks, several at once and ahead of the writers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dfs.client.context import Context

@@ -5,8 +5,6 @@ Like the upload of a path it has a manifest, so a later process goes on behind t
 not fetched from the source again.  The stream's identity stands for its bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from itertools import count, takewhile

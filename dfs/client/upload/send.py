@@ -5,8 +5,6 @@ of the network; the transport's flow control shuts a gate that the loop waits at
 At most two batches (2 MiB) and what the transport buffers are held per chunk.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

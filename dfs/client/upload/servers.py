@@ -1,7 +1,5 @@
 """Remembers which chunk servers have failed an upload or are far from it, to place its later chunks better."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dfs.client.context import Context

@@ -8,8 +8,6 @@ On the chunk servers' machine it goes through shared memory (:mod:`dfs.client.up
 sockets to the same servers.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection
 from functools import partial

@@ -5,8 +5,6 @@ lease while it runs; losing it (another writer resumed it, the file was deleted)
 ends the upload at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial

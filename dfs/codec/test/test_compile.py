@@ -1,7 +1,5 @@
 """Compiled codecs of classes that are made up here; those that are stored and sent have their own golden tests."""
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated, Any, NewType
 

@@ -1,7 +1,5 @@
 """Records are values, as attrs' own frozen classes are."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 
@@ -30,7 +28,21 @@ class Plain:
     y: tuple[int, ...] = ()
 
 
+@record
+class Early:
+    later: Late | None = None
+
+
+class Late:
+    pass
+
+
 class RecordTests(SynchronousTestCase):
+    def test_forward_reference(self) -> None:
+        """A field may name a class that is defined further down."""
+        late = Late()
+        self.assertIs(Early(late).later, late)
+
     def test_as_attrs(self) -> None:
         """They compare by class and fields, show their fields, can be keys, evolved and copied."""
         one = Point(1, (2,))

@@ -1,7 +1,5 @@
 """Any value of a class, made of its layout: for tests of codecs."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What every disk promises, as tests that each provider's test case mixes in."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from zope.interface.verify import verifyObject

@@ -1,7 +1,5 @@
 """The kernel's file system keeps the contract, and its errors come out as ours."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

@@ -1,7 +1,5 @@
 """The sync time of a disk, and when it is probed for that."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One sync for many files."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

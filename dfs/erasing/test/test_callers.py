@@ -1,7 +1,5 @@
 """No module deletes around the gate.  One that deletes something else says here what that is, and why it is safe."""
 
-from __future__ import annotations
-
 import ast
 from collections import Counter
 from collections.abc import Iterator

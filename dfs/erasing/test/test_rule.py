@@ -3,8 +3,6 @@
 The truth is a state's whole list of entries.  The expected answers compare sets of changes, and use no code of dfs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, combinations, product
 from typing import get_args
@@ -36,7 +34,7 @@ from dfs.protocol.values import ChunkRef, FileId, Generation
 History = str
 """The entries after a first run and a first change.  "c" is a change; "a" and "b" begin two different runs."""
 
-Case = tuple[Proof, bool]
+type Case = tuple[Proof, bool]
 
 HISTORIES = ["".join(steps) for length in range(3) for steps in product("abc", repeat=length)]
 BOOLEANS = (False, True)

@@ -1,7 +1,5 @@
 """The calls that delete obey the rule, and leave nothing that could be mistaken for what they deleted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from attrs import evolve

@@ -1,8 +1,6 @@
 """fsspec's own tests for file systems, on the cluster of DFS_META.  They are written for pytest:
 dfs.test.functional.test_fsspec runs them."""
 
-from __future__ import annotations
-
 import fsspec
 import pytest
 from fsspec.tests import abstract

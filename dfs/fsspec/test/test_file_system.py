@@ -1,7 +1,5 @@
 """URLs, and which cluster they lead to."""
 
-from __future__ import annotations
-
 import os
 import pickle
 from pathlib import Path

@@ -2,8 +2,6 @@
 only their own keys.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 from attrs import asdict, evolve

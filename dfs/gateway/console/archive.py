@@ -10,8 +10,6 @@ If a file cannot be read, the connection is cut before the index is written.  Th
 download, and unzip refuses what has arrived.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 import time

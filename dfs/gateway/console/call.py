@@ -1,7 +1,5 @@
 """The request of a signed-in user as the console's handlers get it, and helpers that read its arguments."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Awaitable, Callable, Coroutine
@@ -34,7 +32,7 @@ from dfs.runtime.concurrency import gather
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.timeout import deadline
 
-Document = dict[str, Any]
+type Document = dict[str, Any]
 
 MAX_BODY = 1 << 20
 MAX_BATCH = 200  # files that one request deletes, moves or restores

@@ -1,7 +1,5 @@
 """The console's details of one file: its type, metadata and tags, how it is stored, its lock and its versions."""
 
-from __future__ import annotations
-
 import mimetypes
 from posixpath import splitext
 

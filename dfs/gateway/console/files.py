@@ -4,8 +4,6 @@ They do not go through S3's addresses, which cannot name a file outside of every
 JavaScript's numbers have 53 bits.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from functools import partial

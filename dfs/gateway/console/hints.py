@@ -1,7 +1,5 @@
 """Rewords the hints of errors, which are written for the command, for somebody who fills in a form.  Pure."""
 
-from __future__ import annotations
-
 import re
 
 FIELDS = {

@@ -1,7 +1,5 @@
 """What a user's rights mean for the pages of files: where the user lands, and which buttons work in a folder."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 

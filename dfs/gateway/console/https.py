@@ -1,7 +1,5 @@
 """Tells the sign-in page where a browser that came by plain HTTP finds HTTPS, or why there is none for it.  Pure."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 from dfs.gateway.console.call import Document

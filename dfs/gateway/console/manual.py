@@ -4,23 +4,20 @@ The address of a page is its path in the repository, so the links between pages 
 page is relative, because a proxy may put the gateway below a path.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Container
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+
+lazy from markdown_it import MarkdownIt  # only a gateway whose manual is read pays for this import
+lazy from markdown_it.token import Token
 
 from dfs import __version__
 from dfs.gateway.http import HttpError, Response
 from dfs.manual import pages
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
-
-if TYPE_CHECKING:
-    from markdown_it.token import Token
 
 MAX_LISTED_LEVEL = 2  # deeper headings are not in a page's table of contents
 PAGE = """<!doctype html>
@@ -87,8 +84,6 @@ def render(name: str, text: str, served: Container[str]) -> str:
 
     :param served: the names of the manual's files.  A link to any other file of the repository becomes plain text.
     """
-    from markdown_it import MarkdownIt  # only a gateway whose manual is read pays for this import
-
     markdown = MarkdownIt("commonmark", {"html": False}).enable("table")
     tokens = markdown.parse(text)
     for position, token in enumerate(tokens):

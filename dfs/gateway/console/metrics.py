@@ -4,8 +4,6 @@ So any `dfs metrics` or `dfs top` has the figures of all gateways, and `dfs cons
 Once an hour it also records the used space, for the Growth page.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What the console asks before a rename or a move.  Rules hang on names, so a new name can bring files under one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -7,8 +7,6 @@ A restore goes in steps, so that the page can show its progress and stop it.  Th
 steps: ``next`` in an answer has the arguments to add to the next request, or is None after the last step.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections import Counter

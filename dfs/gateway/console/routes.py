@@ -4,8 +4,6 @@
 The manual is at ``/_console/manual/``.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Coroutine
 from importlib.resources import files as package_files

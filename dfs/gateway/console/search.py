@@ -5,8 +5,6 @@ One request looks at a bounded number of names, and answers with a cursor.  The 
 requests, so a search stops when the page asks no more.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Iterator
 

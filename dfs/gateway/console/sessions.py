@@ -7,8 +7,6 @@ While the cluster is away, the keys that were seen last and admin's are believed
 nothing else.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -5,8 +5,6 @@ A change that a command would ask about answers ``{"ask": message}`` and does no
 and sends the change again with ``confirmed``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -2,8 +2,6 @@
 gives away what is stored under that name later.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from urllib.parse import quote
 

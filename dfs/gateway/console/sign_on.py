@@ -2,8 +2,6 @@
 temporary key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

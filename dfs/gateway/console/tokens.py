@@ -6,8 +6,6 @@ ends when the key is revoked.  The cluster remembers only the ``id`` of a token 
 The purpose is part of the MAC: a shared link is never a session.
 """
 
-from __future__ import annotations
-
 import hmac
 import math
 import re

@@ -6,8 +6,6 @@ are shown and restored as that folder.  That holds also if new files were stored
 A search is bounded, and its answer says where it stopped.  The restore of a folder reads everything in it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Routes each request of MinIO's admin API to its handler, after authenticating the caller."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """The request to MinIO's admin API as its handlers get it, and their errors."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The handlers of `mc admin info` and `mc quota`."""
 
-from __future__ import annotations
-
 from dfs import __version__
 from dfs.client.iam.fields import Fields
 from dfs.gateway.http import Response

@@ -1,7 +1,5 @@
 """The handlers of `mc admin group`."""
 
-from __future__ import annotations
-
 from dfs.client.iam.fields import Fields
 from dfs.gateway.http import Response
 from dfs.gateway.minio.call import NO_GROUP, NO_USER, AdminCall, is_disabled, missing_as, plain

@@ -1,7 +1,5 @@
 """The handlers of `mc admin user svcacct` and `mc admin accesskey`.  A service account is any further key of a user."""
 
-from __future__ import annotations
-
 from base64 import b32encode
 
 from dfs.client.iam.fields import Fields

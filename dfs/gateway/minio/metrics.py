@@ -1,7 +1,5 @@
 """Serves those few metrics of MinIO that people's alerts use, at MinIO's address and with its token."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 

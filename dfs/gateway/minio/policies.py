@@ -1,7 +1,5 @@
 """The handlers of `mc admin policy`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from contextlib import suppress

@@ -13,8 +13,6 @@ The nonce of a fragment ends with its number, from 1, as a little-endian u32.  I
 the last and else 0, and then the tag of an empty fragment number 0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cryptography.exceptions import InvalidTag

@@ -1,7 +1,5 @@
 """The handlers of `mc admin user`.  A user of MinIO is a user whose chosen access key is its name."""
 
-from __future__ import annotations
-
 from dfs.gateway.http import Response
 from dfs.gateway.minio.call import NO_USER, AdminCall, AdminError, is_disabled, missing_as, plain
 from dfs.protocol.errors import FileNotFound

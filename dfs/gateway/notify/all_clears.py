@@ -4,8 +4,6 @@ messages for the next sender.
 A repair often includes a restart, as when a disk is swapped, and meanwhile another gateway may become the sender.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Delivers notices and bucket events to one webhook or command.  Everything here blocks, and runs on a thread."""
 
-from __future__ import annotations
-
 import base64
 import html
 import io

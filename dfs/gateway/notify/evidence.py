@@ -4,8 +4,6 @@ That Health no longer lists a problem proves little: a greater one may hide it, 
 disk that has failed is no longer full.  So each kind names the facts that an all-clear needs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dfs.codec.record import record

@@ -1,7 +1,5 @@
 """Decides which problems have begun or ended between two polls of the cluster's health.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import define

@@ -1,7 +1,5 @@
 """The loop that polls the cluster for problems, and keeps a queue of notices for each target."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress

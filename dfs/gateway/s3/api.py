@@ -2,8 +2,6 @@
 errors.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from functools import partial

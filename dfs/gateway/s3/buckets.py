@@ -1,7 +1,5 @@
 """The S3 handlers that list, make and remove buckets, and those of the settings that are the same for all."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The authenticated request as S3's handlers get it, and the gateway's cache of buckets."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The checksums that S3 clients send beside MD5, and how those of parts give that of the object."""
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64decode, b64encode
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Conditional requests and ranges (RFC 9110, sections 13 and 14), and S3's own conditions of a delete."""
 
-from __future__ import annotations
-
 import re
 from email.utils import mktime_tz, parsedate_tz
 

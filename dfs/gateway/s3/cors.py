@@ -1,7 +1,5 @@
 """CORS: which web pages may use a bucket.  The rules are those of dfs.client.s3_formats.cors."""
 
-from __future__ import annotations
-
 from dfs.client.s3_formats.cors import ELEMENTS, CorsRule, cors_of, with_cors
 from dfs.client.s3_formats.s3_metadata import header_value
 from dfs.gateway.http import Request, Response

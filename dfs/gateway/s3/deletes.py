@@ -1,7 +1,5 @@
 """DeleteObject and DeleteObjects.  With versioning a delete adds a marker, and only a version id erases anything."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 from xml.etree.ElementTree import Element

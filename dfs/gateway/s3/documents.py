@@ -1,7 +1,5 @@
 """The XML and JSON documents of requests and responses."""
 
-from __future__ import annotations
-
 import re
 import time
 from functools import lru_cache

@@ -5,8 +5,6 @@ From then on each object is reported as AES256, as at AWS, whether or not its wr
 asks for encryption is refused.  Keys of customers and of KMS are never supported.
 """
 
-from __future__ import annotations
-
 from dfs.client.s3_formats.s3_metadata import DEFAULT_ENCRYPTION, OF_BUCKET, checked
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call

@@ -3,8 +3,6 @@
 SDKs repeat a request after 500 and 503, so whatever would fail again has another status.
 """
 
-from __future__ import annotations
-
 from dfs.client.iam.document import BadPolicy, PolicyTooLarge, UnsupportedPolicy
 from dfs.client.s3_formats.cors import BadCorsRule
 from dfs.client.s3_formats.lifecycle import BadRuleValue, MalformedRule, UnsupportedRule

@@ -1,7 +1,5 @@
 """Bucket notifications: their rules, and MinIO's request by which a client listens to a bucket's events."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

@@ -4,8 +4,6 @@ A test compares these tables with every header in botocore's model of S3, so a n
 no such model, so each of its headers is refused unless ONLY_FOR names it.
 """
 
-from __future__ import annotations
-
 from dfs.gateway.http import Request
 from dfs.gateway.s3.documents import OWNER
 from dfs.gateway.s3.errors import S3Error

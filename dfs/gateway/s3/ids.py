@@ -7,8 +7,6 @@ Version ids (:mod:`dfs.gateway.s3.versions`) are numbers, and survive as such: t
 microseconds, so they stay below 2**53 for centuries.  The markers that S3 defines as keys are sent as the keys are.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, urlsafe_b64encode
 

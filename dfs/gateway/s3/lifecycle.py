@@ -1,7 +1,5 @@
 """Lifecycle rules: the rules of expiry that `dfs expire` sets too.  dfs.client.s3_formats.lifecycle reads them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from email.utils import formatdate
 from typing import Any

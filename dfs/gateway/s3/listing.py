@@ -2,8 +2,6 @@
 request to the metadata servers; nothing is cached.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

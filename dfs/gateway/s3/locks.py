@@ -1,7 +1,5 @@
 """Object lock.  This module only translates: the metadata servers enforce the locks, for every kind of client."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from xml.etree.ElementTree import Element

@@ -1,7 +1,5 @@
 """Multipart uploads.  The cluster keeps their state, so each request may go to another gateway."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

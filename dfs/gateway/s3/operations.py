@@ -4,8 +4,6 @@ What a row leaves out is the strict choice: the gateway checks the action, guest
 dfs.test.denials denies the action of each row, and expects a refusal.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Awaitable, Callable
 
@@ -31,7 +29,7 @@ from dfs.gateway.s3.buckets import absent, fixed
 from dfs.gateway.s3.call import Call
 from dfs.protocol.messages import Action
 
-Handler = Callable[[Call], Awaitable[Response]]
+type Handler = Callable[[Call], Awaitable[Response]]
 
 
 class Check(enum.Enum):

@@ -2,8 +2,6 @@
 checks those on each request.
 """
 
-from __future__ import annotations
-
 from xml.etree.ElementTree import Element
 
 from dfs.client.iam.public import BLOCKS, exact_public, render_policy

@@ -1,7 +1,5 @@
 """The tags of objects and buckets."""
 
-from __future__ import annotations
-
 from xml.etree.ElementTree import Element
 
 from dfs.client.s3_formats.s3_metadata import MAX_BUCKET_TAGS, MAX_TAGS, properties_of, tags_of, with_tags

@@ -1,7 +1,5 @@
 """Versioning: the setting of a bucket, version ids as text, and what an answer says about versions."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from email.utils import formatdate

@@ -4,8 +4,6 @@ A site is served only as BUCKET.DOMAIN of a website domain, where there is neith
 run.  Each page is a guest's GetObject, and the bucket's public rules decide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from urllib.parse import quote
 

@@ -7,8 +7,6 @@ A connection moves by being *shed*: its next response says ``Connection: close``
 to the process with the fewest.  That works for TLS too, whose state cannot leave its process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import define

@@ -3,8 +3,6 @@
 Time is counted in ticks, so a first gateway that was held up itself does not blame the others.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """A further gateway's part: it serves the connections that the first hands to it, and reports its requests."""
 
-from __future__ import annotations
-
 import socket
 from collections import deque
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Both sides are forks of one process, and nobody else can reach these sockets.  S
 version.
 """
 
-from __future__ import annotations
-
 import pickle
 import socket
 from array import array

@@ -1,7 +1,5 @@
 """Keeps the cluster's OpenID Connect providers for this gateway, and checks whether they answer."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from twisted.internet.defer import CancelledError, Deferred

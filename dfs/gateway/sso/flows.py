@@ -4,8 +4,6 @@ No gateway remembers a sign-in that has begun.  The browser keeps a random *seed
 verifier follow.  The functions raise PermissionDenied, BadRequest and Unavailable.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from base64 import urlsafe_b64encode

@@ -3,10 +3,10 @@
 PyJWT is imported at the first token, since it takes memory that most gateways can spare.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
+
+lazy import jwt
 
 from dfs.client.oidc.claims import Claims
 from dfs.protocol.errors import PermissionDenied
@@ -18,7 +18,7 @@ ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES
 LEEWAY = 30  # seconds by which the provider's clock may differ
 MAX_LENGTH = 20_000  # as in STS
 
-PublicKey = dict[str, Any]
+type PublicKey = dict[str, Any]
 """A JSON Web Key."""
 
 
@@ -51,8 +51,6 @@ def verified(token: str, provider: Provider, keys: Sequence[PublicKey]) -> Claim
     """Verify a token with the provider's keys, and return its claims.  Keys and addresses in the token's own header are
     never used.  Raises BadToken.
     """
-    import jwt
-
     header = _unverified(token)[0]
     algorithm = header["alg"]
     for key in keys:
@@ -92,8 +90,6 @@ def _fits(key: PublicKey, header: dict[str, Any]) -> bool:
 
 def _unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]]:
     """A token's header and claims, without checking its signature."""
-    import jwt
-
     if len(token) > MAX_LENGTH:
         raise BadToken(f"the token has more than {MAX_LENGTH:,} characters")
     try:

@@ -2,8 +2,6 @@
 holds up nothing else.
 """
 
-from __future__ import annotations
-
 import math
 from base64 import b64encode
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 dfs has no roles.  SDKs insist on a RoleArn, so any is taken, and it chooses nothing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from hashlib import sha256
@@ -52,7 +50,7 @@ _RENAMED = {
 }
 """Codes of S3, and what STS calls them."""
 
-Parameters = Mapping[str, str]
+type Parameters = Mapping[str, str]
 
 
 def is_for_sts(request: Request) -> bool:

@@ -4,8 +4,6 @@ A sequence depends only on its seed and on the model, never on an answer.  So ev
 test_model.py sends them to the gateway, and bench/s3/sequences.py also to MinIO.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from itertools import count
 from random import Random
@@ -19,9 +17,9 @@ PREFIXES = ("", "", "", "d", "d/")
 FOREIGN_ID = "0f6bd2a1-7c58-4d0e-9a57-3f1b2c4d5e6f"
 MAX_PAGES = 200
 
-Answer = dict[str, Any]
-Shown = list[tuple[object, ...]]
-Ask = Callable[[int, Answer], tuple[Answer, Shown]]
+type Answer = dict[str, Any]
+type Shown = list[tuple[object, ...]]
+type Ask = Callable[[int, Answer], tuple[Answer, Shown]]
 
 
 @define(eq=False)
@@ -245,7 +243,7 @@ class Sequence:
         :param left: what the model has behind an entry.
         :param ask: gives the answer for a size and the answer before it, and what that shows.
         """
-        size, last, answer, agrees = self.random.choice((1, 1, 2, 3, 5)), None, Answer(), True
+        size, last, answer, agrees = self.random.choice((1, 1, 2, 3, 5)), None, {}, True
         for _ in range(MAX_PAGES):
             entries = left(last)
             page, more = entries[:size], len(entries) > size

@@ -1,7 +1,5 @@
 """Which certificates dfs takes from others, and that strict clients take its own."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import tempfile

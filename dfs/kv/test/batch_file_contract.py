@@ -1,7 +1,5 @@
 """What both stores that live in a batch file promise about that file."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The contract of IKeyValueStore, run against every engine."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from typing import Any

@@ -1,7 +1,5 @@
 """The store of a folder as a server has it, for one test."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dfs.disk.interfaces import IDisk

@@ -1,7 +1,5 @@
 """Tests of the batch file's bytes."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.batch_file import decode_payload, encode_record

@@ -1,7 +1,5 @@
 """Tests of the Berkeley DB store.  Skipped, with one reason, where the extra is not installed."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil
@@ -20,6 +18,8 @@ from dfs.kv.interfaces import Batch, IKeyValueStore, scan_all
 from dfs.kv.test.batch_file_contract import flip
 from dfs.kv.test.contract import StoreContract, after, numbered
 from dfs.test.marks import slow
+lazy from dfs.kv import berkeley
+lazy from dfs.kv.berkeley import bdb, seal, unseal
 
 SKIP = None if is_installed(BERKELEYDB) else "berkeleydb is not installed"
 SMALL_CACHE = 256 << 10
@@ -65,8 +65,6 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        from dfs.kv import berkeley
-
         self.patch(berkeley, "LOG_FILE", 1 << 20)  # the engine writes each log file in its full length
         self.patch(berkeley, "LOG_BUFFER", 64 << 10)
 
@@ -156,7 +154,6 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
 
     def test_recovery_on_a_full_disk(self) -> None:
         """The engine gives its recovery up as it does for damage.  But the tables are not called damaged for that."""
-        from dfs.kv import berkeley
 
         def give_up(folder: str, cache: int, log_length: int) -> None:
             raise berkeley.bdb.DBRunRecoveryError(-30973, "Fatal error, run database recovery")
@@ -170,7 +167,6 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
 
     def test_spare_logs_on_a_full_disk(self) -> None:
         """They are given up if the recovery fails for want of space, and the next start has all pairs."""
-        from dfs.kv import berkeley
 
         def give_up(folder: str, cache: int, log_length: int) -> None:
             raise berkeley.bdb.DBRunRecoveryError(-30973, "Fatal error, run database recovery")
@@ -252,16 +248,12 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
 
     def test_value_of_another_key(self) -> None:
         """A record whose bytes are whole but belong to another key is seen by our own checksum (R31)."""
-        from dfs.kv.berkeley import seal, unseal
-
         self.assertEqual(unseal(b"key", seal(b"key", b"value")), b"value")
         self.assertRaises(StoreCorrupt, unseal, b"other", seal(b"key", b"value"))
         self.assertRaises(StoreCorrupt, unseal, b"key", b"abc")
 
     def test_first_error_is_final(self) -> None:
         """After the engine's first error every call is refused."""
-        from dfs.kv.berkeley import bdb
-
         store = self.opened()
         store.apply(Batch({b"a": b"1"}))
 
@@ -303,8 +295,6 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
 
     def test_names_are_durable(self) -> None:
         """R26: the engine never syncs its folder, so we do: before a sync returns, and before log files go."""
-        from dfs.kv import berkeley
-
         self.patch(berkeley, "CHECKPOINT_EVERY", 300_000)
         named: set[str] = set()
         sync_folder = self.disk.sync_folder
@@ -327,8 +317,6 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
 
     def test_killed_log_is_synced_before_recovery(self) -> None:
         """R26: recovery writes pages from a log that a killed process may have left unsynced; it is synced first."""
-        from dfs.kv import berkeley
-
         events: list[str] = []
         sync, open_environment = RealFile.sync, berkeley._open_environment
 
@@ -354,8 +342,6 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
 
     def test_logs_are_removed(self) -> None:
         """Checkpoints let old log files go: the folder does not grow with what was overwritten."""
-        from dfs.kv import berkeley
-
         self.patch(berkeley, "CHECKPOINT_EVERY", 1 << 20)
         store = self.opened()
         for index in range(200):

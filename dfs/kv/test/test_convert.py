@@ -1,7 +1,5 @@
 """A conversion of a store that stays in use."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

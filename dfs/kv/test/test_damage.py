@@ -1,7 +1,5 @@
 """Damage in the real files of each engine gives an error, and never a short or a wrong answer (R31)."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import shutil
@@ -21,6 +19,7 @@ from dfs.kv import page_check
 from dfs.kv.engines import BERKELEYDB, SEMIDBM, SQLITE, is_installed, open_engine
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch, IKeyValueStore
+lazy from dfs.kv import berkeley
 
 PAGE = 4096
 ROUNDS = 15
@@ -173,8 +172,6 @@ class BerkeleyDamageTests(DamageContract, SynchronousTestCase):
     skip = None if is_installed(BERKELEYDB) else "berkeleydb is not installed"
 
     def setUp(self) -> None:
-        from dfs.kv import berkeley
-
         self.patch(berkeley, "LOG_FILE", 1 << 20)
         self.patch(berkeley, "LOG_BUFFER", 64 << 10)
         super().setUp()

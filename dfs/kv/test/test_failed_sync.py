@@ -1,7 +1,5 @@
 """What a failed sync leaves in a folder of tables, and when the folder may be opened again."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3
@@ -15,6 +13,7 @@ from dfs.kv.engines import BERKELEYDB, MEMORY, SEMIDBM, SQLITE, is_installed
 from dfs.kv.errors import StoreFailed
 from dfs.kv.interfaces import Batch, IKeyValueStore
 from dfs.kv.test.opened import OpenedStore
+lazy from dfs.kv.berkeley import bdb
 
 ENGINES = (MEMORY, SEMIDBM, *((BERKELEYDB,) if is_installed(BERKELEYDB) else ()))
 
@@ -91,8 +90,6 @@ class SuspicionTests(SynchronousTestCase):
         """Berkeley DB's own error of a sync is such a failure, its number for a full disk is not (S21, S31, R27)."""
         if not is_installed(BERKELEYDB):
             raise SkipTest("berkeleydb is not installed")
-        from dfs.kv.berkeley import bdb
-
         for error, marked in (
             (bdb.DBError(errno.EIO, "fsync: Input/output error"), True),
             (bdb.DBNoSpaceError(errno.ENOSPC, "write: No space left on device"), False),

@@ -1,7 +1,5 @@
 """Tests of the store's folder: marker, choice of engine, switch, conversion."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

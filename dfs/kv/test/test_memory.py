@@ -1,7 +1,5 @@
 """Tests of the store in RAM."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import Batch

@@ -1,7 +1,5 @@
 """Power cuts at every operation of the disk, in simulation (S09, R37)."""
 
-from __future__ import annotations
-
 import random
 
 from twisted.trial.unittest import SynchronousTestCase

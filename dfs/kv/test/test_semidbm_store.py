@@ -1,7 +1,5 @@
 """Tests of the semidbm store."""
 
-from __future__ import annotations
-
 import semidbm
 from twisted.trial.unittest import SynchronousTestCase
 

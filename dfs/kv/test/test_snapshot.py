@@ -1,7 +1,5 @@
 """Tests of what a snapshot holds in memory."""
 
-from __future__ import annotations
-
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase

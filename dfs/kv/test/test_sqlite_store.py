@@ -1,7 +1,5 @@
 """Tests of the SQLite store."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

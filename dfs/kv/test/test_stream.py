@@ -1,7 +1,5 @@
 """Tests of the engine-neutral stream of pairs."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 from crc32c import crc32c

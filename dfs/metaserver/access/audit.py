@@ -12,8 +12,6 @@ minute.  These counts and all refusals of strangers go to a second file.  Lines 
 Where the disk is to rest, a login alone does not wake it, because gateways and monitors log in by themselves.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 
@@ -46,7 +44,7 @@ MAX_STRANGERS = 10  # lines in one FLUSH_DELAY
 MAX_SOURCES = 1024  # keys and addresses whose refusals are counted
 MAX_KINDS = 8  # different refusals of one of them that get a line of their own
 
-Waiting = list[tuple[float, Line]]
+type Waiting = list[tuple[float, Line]]
 
 
 @define

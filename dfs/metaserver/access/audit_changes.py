@@ -6,8 +6,6 @@ carries, so handlers pass nothing on, and the other commands that they propose o
 A chunk server finishes small uploads for their writers.  So the leader remembers whom it has granted each.
 """
 
-from __future__ import annotations
-
 import json
 from collections import OrderedDict
 from collections.abc import Callable

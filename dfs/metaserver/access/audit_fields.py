@@ -2,8 +2,6 @@
 secret.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from enum import Enum

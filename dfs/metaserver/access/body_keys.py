@@ -2,8 +2,6 @@
 has.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id

@@ -4,8 +4,6 @@ The policy evaluation of dfs.protocol.rights works on names.  This adds what onl
 ids, the tags of files, and the policies of buckets.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore
@@ -42,7 +40,7 @@ CREATE_BUCKET = Action.CREATE_BUCKET.value
 HISTORY = Action.HISTORY.value
 _OF_MIRRORS = (Action.HISTORY.value, Action.STAT_PAST.value)
 
-NamedNeed = tuple[int, Named]
+type NamedNeed = tuple[int, Named]
 
 
 @frozen

@@ -8,8 +8,6 @@ A batch is refused whole.  A member's memory may lag behind the log, so:
 - only a leader that has applied the entries of former terms takes a change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import lru_cache, partial
 from typing import Any
@@ -71,7 +69,7 @@ OF_READERS = (m.MoveMirror, m.NoteMirror, m.KeepFeed)
 _VERBS = {STAT: "see", ANY: "see", Action.CREATE_BUCKET.value: "create", Action.DELETE_BUCKET.value: "delete"}
 _VERBS |= {right.value: str(right.name).lower() for right in (Right.READ, Right.WRITE, Right.DELETE)}
 
-Handler = Callable[[Any, Principal], Awaitable[object]]
+type Handler = Callable[[Any, Principal], Awaitable[object]]
 
 
 @record

@@ -1,8 +1,6 @@
 """Remembers the last MAX_GUESTS machines that used this member without a login, in memory, for `dfs protect
 --dry-run`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

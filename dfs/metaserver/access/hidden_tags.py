@@ -7,8 +7,6 @@ This is for clients that talk to the cluster itself.  A gateway knows which of i
 those (dfs.gateway.s3.auth.actions).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve, fields, has

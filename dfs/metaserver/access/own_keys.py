@@ -4,8 +4,6 @@ Only a user's main key may ask, and only while it has neither a policy nor an en
 main key is the one whose access key is the user's name, as at MinIO, or else the oldest.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.tables.accounts import Accounts

@@ -4,8 +4,6 @@ They give no more than the same policy does in S3: they count only for REQUESTS,
 objects, and a listing must lie wholly within what is public.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 

@@ -2,8 +2,6 @@
 clear.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from attrs import evolve
@@ -19,7 +17,7 @@ from dfs.protocol.messages.users import PIECE_LENGTH
 from dfs.protocol.security import backup_keys
 from dfs.protocol.security.backup_keys import SavedAccount, SavedUsers
 
-Targets = tuple[m.NotifyTarget, ...]
+type Targets = tuple[m.NotifyTarget, ...]
 
 
 @record

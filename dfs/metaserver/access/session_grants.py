@@ -7,8 +7,6 @@ bound to the session.  In an open cluster the latter stay as they are, because i
 Invariant: a read grant opens only bytes that its holder may read by some name (doc/adr/partial-grants.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import chain, repeat
 from typing import Any

@@ -2,8 +2,6 @@
 that user may do.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from attrs import evolve

@@ -6,8 +6,6 @@ so no pad is used twice.  A copy of a metadata folder lets nobody log in.  The s
 in the same way, each time under a new number, and so are the targets of notifications.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import struct

@@ -4,8 +4,6 @@ An answer is one byte, then: 0 a DFSError (code, message, hint), else a codec's 
 grants: the leader's shell signs those when it answers.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from dfs.codec.compile import Codec, Malformed

@@ -4,8 +4,6 @@ So a change and its line exist together or not at all, after any crash, snapshot
 or answered from its session, has changed nothing and gets no line here.
 """
 
-from __future__ import annotations
-
 from attrs import Factory, define
 
 from dfs.metaserver.apply.commands import Attribution, Command, SkipIds

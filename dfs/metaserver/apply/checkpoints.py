@@ -9,8 +9,6 @@ What is seen is a difference that reached the hash: whatever was applied, and wh
 a state that it was not written in.  A record that rots on disk and is never touched is the store's to find.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 

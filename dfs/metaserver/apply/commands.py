@@ -8,8 +8,6 @@ AllocateChunks and ReplaceChunk carry no operation: asking again answers the sam
 that was replaced already is answered with the one that replaced it), so nothing of them is remembered.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, cast
 
 from attrs import fields_dict, frozen

@@ -2,8 +2,6 @@
 (dfs.protocol.tally).  None of this is part of the replicated state.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.apply import commands as c
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m

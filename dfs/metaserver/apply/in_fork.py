@@ -6,8 +6,6 @@ alter records: no order to delete leaves the leader meanwhile.  Of the rest, onl
 command is held until somebody has shown that it is harmless.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.apply import commands as c
 from dfs.metaserver.apply.table import is_change
 from dfs.protocol import messages as m

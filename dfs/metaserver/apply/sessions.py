@@ -18,8 +18,6 @@ All of it is in the tables, in the same transaction as what the operation did, a
 carried in the log, never by a local clock.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 
 from attrs import define

@@ -6,8 +6,6 @@ found nothing left to do, so the next leader reads only the marks.  A change of 
 the files that differ and keeps its position in the tables.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed

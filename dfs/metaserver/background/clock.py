@@ -1,7 +1,5 @@
 """The leader's jobs on time: it records cluster time and the wall time in the tables, and reports a wrong clock."""
 
-from __future__ import annotations
-
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import SetClock

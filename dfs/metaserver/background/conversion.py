@@ -18,8 +18,6 @@ Only a chunk that cannot be read at all comes before repair.  If enough pieces o
 proven and adopted as they are.  Retired pieces that were not deleted yet are first served again, under new numbers.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from itertools import islice, takewhile

@@ -5,8 +5,6 @@ It reads only the names that are due (dfs.metaserver.apply.files.due), and the f
 (dfs.metaserver.leader.agenda).  Ages count in cluster time (dfs.metaserver.tables.clock).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from twisted.internet.task import deferLater

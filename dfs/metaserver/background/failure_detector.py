@@ -4,8 +4,6 @@ Who is silent, and for how long, is in dfs.metaserver.leader.liveness.  A node i
 When the cluster waits for a whole machine is in dfs.metaserver.leader.reboots.
 """
 
-from __future__ import annotations
-
 from twisted.logger import Logger
 
 from dfs.metaserver.leader import reboots

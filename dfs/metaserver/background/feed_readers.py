@@ -3,8 +3,6 @@
 A mirror's name often tells its folder, so only those who may list that are shown its alarms.
 """
 
-from __future__ import annotations
-
 import shlex
 
 from dfs.metaserver.leader.leader import Leader

@@ -1,7 +1,5 @@
 """The leader's jobs on whole folders, each in bounded log entries: counting usage, renames, and expiry of history."""
 
-from __future__ import annotations
-
 from twisted.internet.task import deferLater
 
 from dfs.metaserver.apply.answers import Changed

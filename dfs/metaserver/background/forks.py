@@ -4,8 +4,6 @@ A leader begins its run, which is its stretch of the lineage.  It opens a fork f
 changes of its own, and raises an alarm while a fork is open.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from dfs.kv.interfaces import IKeyValueStore

@@ -8,8 +8,6 @@ An upload that began before this leadership and never became a file is *in doubt
 before its commit, and no fork evidence may have shown that yet.  Its bytes go to the quarantine first.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure

@@ -1,7 +1,5 @@
 """Small periodic jobs of a leader: uploads expire, deleted files are kept for a while, events are recorded."""
 
-from __future__ import annotations
-
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import (
     CloseRange,

@@ -8,8 +8,6 @@ All jobs run while a fork is open.  What they would erase is refused where their
 Database.propose and Jobs.due, and the round that meets the refusal is tried again at its next turn.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Coroutine
 from functools import partial
@@ -58,7 +56,7 @@ _log = Logger()
 
 LOAD_RETRY_DELAY = 0.2  # seconds after a try to load that failed
 
-Round = Callable[[Leader], Coroutine[Any, Any, bool]]
+type Round = Callable[[Leader], Coroutine[Any, Any, bool]]
 
 
 @record

@@ -4,8 +4,6 @@ and drives rebalancing.
 Every step is one bounded command, checked again when it is applied; a round that finds nothing due reads nothing.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import MAX_MOVES, ChunkKey, EndMaintenance, ForgetNode, ForgetReplicas, NodeDrained
 from dfs.metaserver.healing.removals import Inspection

@@ -5,8 +5,6 @@ on a heartbeat answer to its source, which sends the replica to the target.  The
 one, never that of the bytes at hand.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed

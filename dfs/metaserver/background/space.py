@@ -6,8 +6,6 @@ disk that the whole trash could not help, or one that the present files alone wo
 redundancy.  An upload of unknown size costs only its own top folder's trash (dfs.metaserver.leader.trash.OpenEnded).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from twisted.logger import Logger

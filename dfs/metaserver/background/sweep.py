@@ -2,8 +2,6 @@
 tables.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed

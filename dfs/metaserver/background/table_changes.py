@@ -2,8 +2,6 @@
 roster.
 """
 
-from __future__ import annotations
-
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.files.uploads import RECOVERED
 from dfs.metaserver.leader.leader import Leader

@@ -5,8 +5,6 @@ copies could get one; nothing is ordered from a node whose whole inventory this 
 once one of them holds what this history never issued.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.apply.answers import Changed, Retired
 from dfs.metaserver.apply.commands import RetireReplicas, TrimmedReplicas
 from dfs.metaserver.healing import stale, trimmer

@@ -4,8 +4,6 @@ They keep their meaning, so that neither an upgrade nor an import locks anybody 
 stores it again.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from itertools import islice

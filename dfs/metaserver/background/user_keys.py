@@ -2,8 +2,6 @@
 secrets of mirrors' targets and the targets of notifications again.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.access.user_keys import UserKeys, reseal_notify_targets
 from dfs.metaserver.apply.commands import ReplaceKey, ResealTarget
 from dfs.metaserver.leader.leader import Leader

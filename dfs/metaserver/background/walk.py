@@ -5,8 +5,6 @@ first traces which folders show shared bytes.  Only then can the second know tha
 is.  The next leader goes on from the place that was kept last.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed

@@ -5,8 +5,6 @@ replaced folders, folders that `dfs serve` cannot use, half moved buckets, lack 
 that keep a former meaning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

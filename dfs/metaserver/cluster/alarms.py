@@ -2,8 +2,6 @@
 logged once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 
 from twisted.logger import Logger
@@ -11,7 +9,7 @@ from twisted.logger import Logger
 from dfs.protocol.limits import MAX_ALARMS
 from dfs.protocol.messages import Alarm, ProblemKind
 
-Key = tuple[ProblemKind, str]
+type Key = tuple[ProblemKind, str]
 
 OF_FOLDERS = (ProblemKind.HALF_MOVED, ProblemKind.EVENTS_LOST, ProblemKind.WEAK_DENY)
 """The kinds whose subject is a top folder.  Only those who may see that folder get such an alarm."""

@@ -1,7 +1,5 @@
 """Turns the chunk servers' reports on their network into alarms: slow nodes, and links that lose large packets."""
 
-from __future__ import annotations
-
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.roster import Roster
 from dfs.protocol.errors import CHECK_MTU

@@ -10,8 +10,6 @@ ZFS, ext3 and some others cannot allocate space in advance.  There the ballast i
 Everything here but :func:`wanted` blocks.
 """
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from hashlib import shake_128
 

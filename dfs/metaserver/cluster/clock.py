@@ -8,8 +8,6 @@ Cluster time never runs fast.  It stands still while nobody leads, and a process
 MAX_STEP_MS for that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

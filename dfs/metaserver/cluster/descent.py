@@ -5,8 +5,6 @@ member that knows more, or be overwritten by it.  So a member tells its lineage 
 connection, and again after each election and each new run.  Messages of a member with which it has parted are dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from weakref import WeakKeyDictionary
 

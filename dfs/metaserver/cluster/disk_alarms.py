@@ -1,7 +1,5 @@
 """The alarm for a chunk server whose disk is in trouble: which disk, and what the cluster does about it."""
 
-from __future__ import annotations
-
 from dfs.disk.probe import Condition, DiskState, describe
 from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages import ReportHealth

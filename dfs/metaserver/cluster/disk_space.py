@@ -8,8 +8,6 @@ log, behind the end of its tables, and in its ballast.  If another program takes
 3. With still less its log waits.  A leader hands over, unless too many others are full too: then it serves reads.
 """
 
-from __future__ import annotations
-
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 

@@ -5,8 +5,6 @@ advertise.  They are together if they also are both near this server, or if thei
 Nothing is sent to find this out: the kernel has measured the round trip of each connection.
 """
 
-from __future__ import annotations
-
 import enum
 
 from dfs.codec.record import record

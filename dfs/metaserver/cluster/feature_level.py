@@ -16,8 +16,6 @@ Rejected: what each leader was told in its own term (with one member down a new 
 command of its own (the first that an older member does not know).
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from dfs.metaserver.apply.answers import MemberPinned

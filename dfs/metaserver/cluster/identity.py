@@ -9,8 +9,6 @@ can have.  It distinguishes two clusters of one key: in Hello, servers of differ
 knows it from its own log; a member that joined later learns it from the tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from hashlib import sha256
 

@@ -1,7 +1,5 @@
 """The metadata members and their addresses, as this server knows them now: the one list that all parts read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from math import inf
 

@@ -2,8 +2,6 @@
 (doc/adr/damaged-tables.md).
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from dfs.disk.watermarks import MIB

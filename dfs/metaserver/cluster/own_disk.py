@@ -4,8 +4,6 @@ A write to the log that fails ends the server.  The probe finds what no write do
 stored, one that hangs, and a folder that was unmounted or deleted while the open log still accepts writes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -8,8 +8,6 @@ counts it in ticks, so a process that was suspended blames nobody.  It acts in t
    has waited for minutes while the disk passed its probes.  A disk that fails them is own_disk's business.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """Requests from one metadata member to another, over CONTROL connections that are opened when first needed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredList

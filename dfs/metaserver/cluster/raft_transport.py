@@ -14,8 +14,6 @@ sends again what matters.  A member that refuses or resets the connection is rep
 once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

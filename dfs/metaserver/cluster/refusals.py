@@ -1,8 +1,6 @@
 """Raises alarms about servers that are refused in the handshake (Hello).  Without them such a server would look
 dead."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.metaserver.cluster.alarms import Alarms

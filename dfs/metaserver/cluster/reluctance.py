@@ -5,8 +5,6 @@ know whether they have a reason too.  So it tries them in turn, and the leadersh
 Proposals wait during a transfer, so the pause between two tries doubles.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Protocol

@@ -4,8 +4,6 @@ These are local hints, never replicated, and no decision about data rests on the
 Heartbeats go to every metadata server, so a follower has them too, and a new leader places well from its first moment.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 

@@ -3,8 +3,6 @@
 Every metadata server decides by itself, so a new leader knows the slow disks from its first moment.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The leader compares the state of all members: equal log entries must have made equal tables."""
 
-from __future__ import annotations
-
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.checkpoints import MAX_CHECKPOINTS, compare
 from dfs.metaserver.apply.machine import MetadataMachine

@@ -5,8 +5,6 @@ then asks the others.  If one says so too, it waits, and no two members wait equ
 answer holds up nobody: taking turns only spreads the load, and safety does not depend on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred

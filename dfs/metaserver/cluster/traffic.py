@@ -1,7 +1,5 @@
 """The traffic of all gateways in the last hour, summed from the counters that they report.  Pure."""
 
-from __future__ import annotations
-
 from dfs.protocol.messages import Metrics, TrafficSample
 from dfs.protocol.messages.trends import TRAFFIC_MINUTES
 

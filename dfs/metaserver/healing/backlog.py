@@ -4,8 +4,6 @@ A chunk waits in a queue of each node that holds it: a search for work for idle 
 ones, and finds at once that nothing can be done.  Sums are kept up to date, never computed by a search.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
@@ -35,7 +33,7 @@ NODE_SHARE_DIVISOR = 4  # one node may fill only this part of the backlog with i
 ALL = 0  # beside the numbers of nodes: the queues of all chunks
 
 
-_Queues = dict[int, OrderedDict[Key, None]]  # by urgency
+type _Queues = dict[int, OrderedDict[Key, None]]  # by urgency
 
 
 class Backlog:

@@ -9,8 +9,6 @@ A new disk among many hardly lowers the mean, so no node may be overfull.  Then 
 that are more than the threshold below it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from dfs.codec.record import record

@@ -5,8 +5,6 @@ when copies fail repeatedly for want of a connection, although both nodes are he
 source is ordered to probe the link.  The report ends when a probe connects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import define

@@ -1,7 +1,5 @@
 """Decides whether one chunk needs a copy, and chooses the source and target of that copy.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 from dfs.metaserver.healing.balance import Balance

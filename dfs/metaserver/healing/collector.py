@@ -7,8 +7,6 @@ CollectGarbage takes it off the record.  A dead node's part stays recorded; a sw
 node is back.  Orders have deadlines; what failed is ordered again by a later sweep.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Collection, Container
 from itertools import islice

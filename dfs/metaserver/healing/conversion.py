@@ -3,8 +3,6 @@
 The rules that make a conversion safe are checked again when its commands are applied (apply/chunks/shards.py).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 

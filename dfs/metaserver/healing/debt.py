@@ -5,8 +5,6 @@ The remaining time is told only where it can be known: not while chunks are stil
 copied, and not for chunks that have no place.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping
 

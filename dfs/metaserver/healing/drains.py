@@ -5,8 +5,6 @@ since the scan began; the second half is checked when the command is applied.  S
 something is left, but no more often than is worth it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from math import inf
 

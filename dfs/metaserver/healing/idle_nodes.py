@@ -4,8 +4,6 @@ A node is not idle while its streams are taken or its rate is used up; it is aga
 reports space, or when its rate allows another copy.  Pure, for one leadership.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from heapq import heappop, heappush
 
@@ -16,7 +14,7 @@ from dfs.protocol.values import CHUNK_SIZE, NodeState
 
 MIN_WAIT = 0.001  # seconds until a node whose rate is used up is examined again
 
-ByState = tuple[Candidates, Candidates]  # nodes that are alive, and those that are suspect: the last resort
+type ByState = tuple[Candidates, Candidates]  # nodes that are alive, and those that are suspect: the last resort
 
 
 class IdleNodes:

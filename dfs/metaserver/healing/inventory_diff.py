@@ -9,8 +9,6 @@ Bytes under a reserved id wait for their commit, or are added to be deleted once
 record is added if it fits a committed chunk, because the log entries of its conversion may have been lost.
 """
 
-from __future__ import annotations
-
 from functools import cache, partial
 
 from dfs.codec.record import record

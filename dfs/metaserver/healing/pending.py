@@ -1,7 +1,5 @@
 """Tracks the copies that were ordered and have not ended yet.  Pure, for one leadership."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import define

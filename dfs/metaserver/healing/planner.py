@@ -31,8 +31,6 @@ Rules, and what they are for:
 - a call of plan ends when its time is over (``is_over``), because it blocks the reactor.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from itertools import islice

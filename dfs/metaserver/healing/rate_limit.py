@@ -5,8 +5,6 @@ Pure; times are monotonic seconds.  Token buckets that may be overdrawn by one c
 second's share is copied too.
 """
 
-from __future__ import annotations
-
 from attrs import define
 
 MIN_SHARE_DIVISOR = 2

@@ -13,8 +13,6 @@ Rejected: a proof in the tables.  A folder that was started again may have been 
 in any case.  The price is a second removal if the leader changes within a heartbeat after the first.
 """
 
-from __future__ import annotations
-
 import enum
 
 from dfs.codec.record import record

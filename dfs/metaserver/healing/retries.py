@@ -1,7 +1,5 @@
 """Retries failed copies with exponential backoff.  Pure, for one leadership."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from heapq import heappop, heappush
 

@@ -8,8 +8,6 @@ Each copy of a run is still a job with its own grant, deadline and result.  It f
 A client waits behind each step of a run, at the disk and in the reactor.  So runs are short while clients are at work.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, MAX_TOGETHER

@@ -9,8 +9,6 @@ one under the committed generation, and ordinary repair goes on from there.  Not
 so a refusal is remembered for a while.  Whatever fails otherwise is offered again by the repair planner.
 """
 
-from __future__ import annotations
-
 from itertools import count, islice
 
 from attrs import define, field

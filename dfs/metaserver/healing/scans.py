@@ -10,8 +10,6 @@ A node that holds many of the last copies may be slow, so these have only a part
 the scans: a *queue* is an urgency or, negative, such a node.  Pure, for one leadership.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 

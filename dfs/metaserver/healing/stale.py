@@ -12,8 +12,6 @@ order is given only where
 Whatever fails is dropped here, and found again by a later inventory.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
 

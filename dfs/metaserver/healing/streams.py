@@ -1,7 +1,5 @@
 """Limits how many copies each node takes part in at a time, and checks their rate limit.  Pure, for one leadership."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 
 from dfs.metaserver.healing.pending import Copy

@@ -11,8 +11,6 @@ The sweep for surplus replicas reads only the table of over-replicated chunks: a
 overflowed, and hourly while it finds any.  Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from zlib import crc32
 

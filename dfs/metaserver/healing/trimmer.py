@@ -15,8 +15,6 @@ Each step has a deadline.  A chunk whose trim fails, or cannot begin yet, is rea
 chunks are worked on at a time, and MAX_WAITING wait; others are found by a sweep (dfs.metaserver.healing.sweeps).
 """
 
-from __future__ import annotations
-
 import enum
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Mapping

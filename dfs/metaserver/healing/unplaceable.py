@@ -10,8 +10,6 @@ what is here, so does the pause before the next one.  Only a node that returns h
 no other scans are made.  Pure, for one leadership.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Container, Iterator
 from itertools import islice

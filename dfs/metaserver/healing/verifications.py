@@ -4,12 +4,10 @@ Clients are not authenticated, and reading a replica takes a place among a node'
 reports may use a small part of both.  Reports of chunk servers have as much again for themselves.
 """
 
-from __future__ import annotations
-
 VERIFY_TIMEOUT = 300.0  # after which a replica that was not reported on may be asked for again
 MAX_HINTS = 100  # of clients, asked for at one node and not reported on yet
 
-Replica = tuple[int, int, int]  # file id, index, generation
+type Replica = tuple[int, int, int]  # file id, index, generation
 
 
 class Verifications:

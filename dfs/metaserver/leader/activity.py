@@ -3,8 +3,6 @@
 An event is a line for each kind, node and reason now and then, not one for each chunk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dfs.codec.record import record

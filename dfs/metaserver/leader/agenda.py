@@ -6,8 +6,6 @@ touched (dfs.metaserver.tables.touched).  A folder in which nothing will fall du
 The times are not in the tables, as those of names are: a walk over the folders takes seconds, not hours.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from heapq import nsmallest
 

@@ -11,8 +11,6 @@ A long count keeps its place and its result in the tables.  They hold for any le
 Rejected: sums that each command keeps up to date.  They would slow every upload, and a lost disk changes them all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from attrs import define, field

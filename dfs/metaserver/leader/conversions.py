@@ -1,8 +1,6 @@
 """The leader's state of conversions between schemes: the chunks that wait, the review that finds them, and their
 jobs."""
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
 
 from attrs import define, field

@@ -1,7 +1,5 @@
 """Grants: signed permissions that chunk servers check before each write, copy and deletion."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

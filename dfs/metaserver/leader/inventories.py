@@ -9,8 +9,6 @@ rest of a routine job (dfs.runtime.rest).
 No order to delete goes to a node before this leader has seen its whole inventory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import define, field

@@ -7,8 +7,6 @@ A node keeps its jobs in memory, so those that it had taken fail as soon as it r
 Every job leaves through :meth:`Jobs.due`.  While a fork is open, only the kinds that are known to be harmless do.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Collection
 from itertools import groupby

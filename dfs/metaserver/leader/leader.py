@@ -4,8 +4,6 @@ The leader holds state and knows none of its periodic jobs (dfs.metaserver.backg
 with each other and with the requests (dfs.metaserver.requests).
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from collections.abc import Iterable, Sequence

@@ -5,8 +5,6 @@ full lease.  An upload ends a day (DFS_UPLOAD_TTL) after its lease, by a command
 Times are cluster time in ms, which stands still while nobody leads.
 """
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush, heapreplace
 
 from attrs import define

@@ -10,8 +10,6 @@ heartbeat of an earlier one is a conflict.
 Silence counts only while this server listens: the time for which this process itself stood still counts against nobody.
 """
 
-from __future__ import annotations
-
 import enum
 
 from attrs import define, field

@@ -6,8 +6,6 @@ machine that asks gets it.  The former one may only be cut off.  When it is back
 number in the mirror's record and ends, and it is refused the target from then on.  A folder never changes its machine.
 """
 
-from __future__ import annotations
-
 from attrs import define
 
 from dfs.protocol import messages as m

@@ -4,8 +4,6 @@ Most jobs have work only after a command, after a change of a chunk server's sta
 of these restores the usual intervals at once.  What falls due by time alone waits for the next round.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from dfs.runtime.periodic import IDLE_TEMPO, Periodic

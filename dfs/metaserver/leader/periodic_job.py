@@ -3,8 +3,6 @@
 What each job does, how often it runs and which alarms it owns is in dfs.metaserver.background.leadership.
 """
 
-from __future__ import annotations
-
 import enum
 
 

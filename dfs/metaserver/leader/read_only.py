@@ -5,8 +5,6 @@ client would change, runs no job that ends or moves anything, and neither dials 
 it was copied from (see also dfs.metaserver.cluster.members).
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from dfs.metaserver.apply.answers import Changed, NodeRegistered

@@ -12,8 +12,6 @@ A scheme is chosen to survive one machine.  So a stopped machine counts as silen
 Nobody waits for a failed disk, for the only machine, or for a disk of a machine that runs (doc/adr/reboots.md).
 """
 
-from __future__ import annotations
-
 from dfs.disk.probe import DiskState
 from dfs.metaserver.apply.commands import BeginMaintenance, Command, EndMaintenance, NodeDied, NodeReturned
 from dfs.metaserver.cluster.roster import ChunkServerEntry

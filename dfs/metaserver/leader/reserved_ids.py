@@ -5,8 +5,6 @@ Safety rests on the tables alone (dfs.metaserver.apply.files.ranges).  An upload
 committed, and its writer begins again.  Times are cluster time in ms.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Iterable
 

@@ -2,8 +2,6 @@
 return.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import copy
 from typing import NamedTuple

@@ -6,8 +6,6 @@ space ran out.  So a delete costs the trash nothing, and each new file ends the 
 not help, because tables do not shrink.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Lists the unfinished uploads, with the space that they hold."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from dfs.codec.record import record

@@ -6,8 +6,6 @@ it by its weight, both with one number.  Racks are ordered by name and nodes by 
 as absent: a collection that was kept up to date gives the same answers as a new one.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Sequence
 from itertools import accumulate
@@ -16,7 +14,7 @@ from attrs import define, field
 
 from dfs.metaserver.placement.racks import closeness_by, counts
 
-Close = tuple[int, ...]  # see dfs.metaserver.placement.racks
+type Close = tuple[int, ...]  # see dfs.metaserver.placement.racks
 _MAX_KNOWN = 4_096
 
 

@@ -1,7 +1,5 @@
 """Computes how much the disks can still store together, and how much space they lack.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.protocol.redundancy import PACKING_EFFICIENCY, Scheme, capacity_for

@@ -15,8 +15,6 @@ what the racks cost.  Weights are integers, and the only arithmetic on a draw is
 the same nodes on every machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from attrs import field, frozen

@@ -4,8 +4,6 @@ Racks are paths, ``dc1/r7``.  The last level is the machine: where several nodes
 disk, say), its failure takes all of them, so it counts as a place of its own (:func:`place_of`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 

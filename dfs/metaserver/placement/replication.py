@@ -9,8 +9,6 @@ A replica *counts* on a node that is not dead; it *stays* where the node is not 
 replicas as wanted.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Mapping, Sequence
 

@@ -4,8 +4,6 @@ The promise is made only while every recorded chunk server, dead ones too, has r
 a server without one cannot register.  Gateways answer SSE-S3 only under this promise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.metaserver.leader.leader import Leader

@@ -15,8 +15,6 @@ Every metadata server hears every heartbeat, but only the leader takes results a
 through Raft before the answer, because the chunk server forgets them once a leader has them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -12,8 +12,6 @@ The exception is a replica that metadata itself had trimmed, after it had verifi
 of it from then on, so no order follows when its file ends.  It goes when its time is over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from twisted.logger import Logger

@@ -5,8 +5,6 @@ Everything is read from what placement and the planner use themselves, at the mo
 decides anything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from dfs.metaserver.healing.choice import urgency_of

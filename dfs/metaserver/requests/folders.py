@@ -1,7 +1,5 @@
 """Requests about folders; see dfs.protocol.messages.folders."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Requests about the lineage and its forks; see dfs.protocol.messages.forks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

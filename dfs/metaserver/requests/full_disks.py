@@ -4,8 +4,6 @@ The state machine only sees that too few nodes were chosen.  The leader knows wh
 error is Unavailable, so the writer goes on trying.  Otherwise it is ClusterFull, which is final.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -8,8 +8,6 @@ classes.  If it matters who asks, the method has one of these forms::
     async def space(self, peer: PeerInfo, request: m.GetSpace, user: Principal) -> m.SpaceUse
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 from functools import cache
@@ -19,7 +17,7 @@ from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.table import REQUESTS
 from dfs.protocol.rights.evaluation import Principal
 
-Handler = Callable[[PeerInfo, Any, Principal], Awaitable[object]]
+type Handler = Callable[[PeerInfo, Any, Principal], Awaitable[object]]
 
 _CLASSES = frozenset(entry.cls for entry in REQUESTS.values())
 

@@ -2,8 +2,6 @@
 dfs.protocol.messages.history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

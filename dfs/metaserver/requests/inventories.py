@@ -5,8 +5,6 @@ unknown is counted and left alone.  A node sends digests of ranges first, and li
 record.  Whose turn it is, and what an incomplete inventory forbids, is in dfs.metaserver.leader.inventories.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import pairwise
 

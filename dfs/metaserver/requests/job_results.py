@@ -4,8 +4,6 @@ A copy counts when AddReplicas has recorded it, with the checksum that was commi
 be recorded the heartbeat fails, and the node reports it again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.kv.interfaces import IKeyValueStore

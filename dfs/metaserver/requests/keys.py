@@ -5,8 +5,6 @@ for a newer one, and chunk servers ask when the answer to a heartbeat names one.
 itself, as long as its key is not retired.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.metaserver.access.user_keys import seal_of

@@ -5,8 +5,6 @@ are read only while the cluster may have lost any chunk, so a healthy cluster pa
 it is, because the disks may return.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dfs.kv.interfaces import IKeyValueStore

@@ -2,8 +2,6 @@
 dfs.protocol.messages.machines.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from itertools import count
@@ -15,13 +13,12 @@ from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.machines import is_invitation
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.disk_names import disk_of, machine_of
+lazy from dfs.protocol.security.authority import authorities
 
 MAX_NAME = 16
 
 
 def _authorities(ring: Ring) -> bytes:
-    from dfs.protocol.security.authority import authorities
-
     return authorities(ring)
 
 

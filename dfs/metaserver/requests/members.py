@@ -5,8 +5,6 @@ addresses are checked.  A change that was made already is answered like a new on
 may be given again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.metaserver.cluster.feature_level import level_of

@@ -1,7 +1,5 @@
 """Requests of the client that backs the metadata up; see dfs.protocol.messages.metadata_backups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from weakref import ref
 

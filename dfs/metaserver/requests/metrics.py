@@ -2,8 +2,6 @@
 draws.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Requests about the stored targets of mirrors; see dfs.protocol.messages.mirror_targets."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Requests about mirrors; see dfs.protocol.messages.mirrors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

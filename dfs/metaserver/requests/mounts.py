@@ -1,7 +1,5 @@
 """Handles the reports of mounts that keep files which they could not store.  Each is an alarm while it is repeated."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.metaserver.leader.leader import Leader

@@ -2,8 +2,6 @@
 come by an ordinary upload.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 Everything that changes something is one command; a dry run only answers what would follow.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ which buckets have events.
 While there is no leader, any member names the targets and chooses the gateway that tells of the outage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

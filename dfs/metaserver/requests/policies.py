@@ -1,7 +1,5 @@
 """Requests about the redundancy of folders; see dfs.protocol.messages.policies."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

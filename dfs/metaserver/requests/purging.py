@@ -5,8 +5,6 @@ The log entry that purges the file ends only the newest MAX_CHAIN of them.  The 
 entries.  If it dies before that, or a fork is open, they stay until their time in the trash is over.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Handles the requests about the audit log, and explains why a request is refused; see dfs.protocol.messages.audit."""
 
-from __future__ import annotations
-
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.access.decisions import decide
 from dfs.metaserver.access.guard import UNSIGNED

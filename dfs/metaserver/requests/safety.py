@@ -1,7 +1,5 @@
 """Handles the request that tells how safe the files are, and the reports of `dfs serve` on its disks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from attrs import evolve

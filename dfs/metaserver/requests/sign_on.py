@@ -2,8 +2,6 @@
 rights were checked before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Counts what uses the cluster's space, and finds the one step that would free the most."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from attrs import evolve

@@ -4,8 +4,6 @@ The tables are read in every second in which something was applied, and the resu
 one but waits only a moment for it.  The roster, the members' identities and the disks' watermarks are updated from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import frozen

@@ -8,8 +8,6 @@ Many small files are written with one log entry.  All uploads of a batch get the
 all: their chunks travel as one stream and are synced together.  Batches spread over the nodes as single chunks do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -2,8 +2,6 @@
 before.
 """
 
-from __future__ import annotations
-
 import hmac
 from base64 import b64encode
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """An in-memory copy of all users, keys, groups and policies, which each login and each request consults."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Reads the audit log of changes from the tables.  It is a queue whose keys are byte positions (doc/adr/audit.md)."""
 
-from __future__ import annotations
-
 from dfs.codec.compile import Codec
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema

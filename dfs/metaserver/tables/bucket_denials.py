@@ -1,7 +1,5 @@
 """An in-memory copy of the Deny statements of all bucket policies, so that a request by name costs no read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from attrs import field, frozen

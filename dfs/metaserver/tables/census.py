@@ -1,7 +1,5 @@
 """Counts the chunks of all files by which losses they survive, a page at a time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from functools import cache
@@ -21,7 +19,7 @@ from dfs.protocol.redundancy import Scheme, is_shard, losses_survived
 PAGE_ROWS = 200  # rows that are read at a time; meanwhile no command is applied
 LAST_INDEX = 0xFFFFFFFF
 
-Loss = Literal["present", "past", "shared"]
+type Loss = Literal["present", "past", "shared"]
 """See dfs.protocol.messages.LostFiles."""
 
 

@@ -8,8 +8,6 @@ The table CLOCKS divides the stamps into *spans*, each with the offset of the le
 With right clocks the offset only grows, by the length of each outage.  Where it falls, one of the clocks was wrong.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -21,7 +19,7 @@ from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import MAX_CLOCKS, FileRecord, NumberRecord
 from dfs.protocol.values import LAST_DATE_MS
 
-Clocks = Sequence[tuple[int, NumberRecord]]
+type Clocks = Sequence[tuple[int, NumberRecord]]
 """The rows of CLOCKS: the first stamp of each span, and its offset."""
 
 MINUTE_MS = 60_000

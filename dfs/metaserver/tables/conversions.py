@@ -2,8 +2,6 @@
 pieces are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from attrs import define, field, frozen

@@ -1,8 +1,6 @@
 """Queries for lifecycle expiration: a folder's rules, the names that are due, and which files and versions are too
 old."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from os.path import commonprefix

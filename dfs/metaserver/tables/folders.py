@@ -1,7 +1,5 @@
 """Queries about top folders: their settings, their usage, and renames in progress."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore

@@ -5,8 +5,6 @@ At the stamp T a name shows its present file if that has ``since <= T``.  Otherw
 ``until > T``, if that has ``since <= T``.  That is one seek, however long the history of the name is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Reads the notes of `dfs import`."""
 
-from __future__ import annotations
-
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables.schema import FOLDERS, IMPORT_NOTES
 from dfs.protocol.messages.imports import MOVE_NOTE, NOTE_PAGE, ImportNote

@@ -5,8 +5,6 @@ whole merge.  So the pieces get shorter towards the end, their number grows with
 does the number of times that a byte is stored again.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Reads which backups of the metadata exist, and decides when the next one is due."""
 
-from __future__ import annotations
-
 from attrs import define
 
 from dfs.kv.interfaces import IKeyValueStore

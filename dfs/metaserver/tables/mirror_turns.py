@@ -1,7 +1,5 @@
 """Mirrors whose disks take turns at one folder.  Each disk is a mirror of its own, and nothing stored ties them."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore

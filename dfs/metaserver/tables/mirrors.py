@@ -2,8 +2,6 @@
 them.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore

@@ -1,7 +1,5 @@
 """Reads of multipart uploads, their parts, and recipes.  Each call reads one bounded page."""
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_right
 

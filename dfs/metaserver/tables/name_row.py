@@ -12,8 +12,6 @@ offset  length
 ======  ======  ===========================================================
 """
 
-from __future__ import annotations
-
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.record import record
 from dfs.metaserver.tables.records import FileRecord

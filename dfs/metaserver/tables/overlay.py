@@ -7,8 +7,6 @@ Records are values here, bytes only at the edge: each is decoded when it is firs
 is made, once, however often the commands between read and change it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 from heapq import heapify, heappop, heappush
@@ -20,7 +18,7 @@ from dfs.kv.interfaces import Batch, IKeyValueStore, prefix_end
 
 GROUP_PREFIX_LENGTH = 9  # bytes of a key by which changed keys are kept together: a table's letter and a file id
 SCAN_KEYS = 64  # keys that a walk reads from the store at once
-_ABSENT: Any = object()
+_ABSENT = sentinel("_ABSENT")
 
 
 class _Walk:

@@ -4,8 +4,6 @@ One thread serves the tables, so all other requests wait while a page is read.  
 too.  Its token says that more follows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.codec.record import record

@@ -7,8 +7,6 @@ The list grows whenever a file of another folder is found to show the bytes.  It
 shows them, which the reference counts prove.  So bytes may be safer than needed for a while, but never less safe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from attrs import evolve

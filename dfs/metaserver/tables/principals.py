@@ -4,8 +4,6 @@ Each function builds the layers by which a request is evaluated, and beside them
 shown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import evolve

@@ -2,8 +2,6 @@
 Those of clients run after a read index, so they are linearizable.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Container
 from typing import Protocol
@@ -57,7 +55,7 @@ AFTER_ALL = b"\xff"
 below ``reports/``."""
 ROW_BYTES = 224  # of a row besides its names, at most
 
-Key = tuple[int, int]  # of a chunk: file id, index
+type Key = tuple[int, int]  # of a chunk: file id, index
 
 
 class States(Protocol):

@@ -6,8 +6,6 @@ members would remember two answers to one command, and the hashes of their state
 are escaped here were chosen once.  Any other is written as it is, known to this Python or not.
 """
 
-from __future__ import annotations
-
 import re
 
 _HIDDEN = re.compile(

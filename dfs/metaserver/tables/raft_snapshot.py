@@ -20,8 +20,6 @@ hash does it switch by a rename; until that is durable the former state is untou
 because a long call counts as a hang.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from zope.interface import implementer

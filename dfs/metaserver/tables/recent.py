@@ -5,8 +5,6 @@ Invariant: a key that is known here has the value that the store has, None for n
 Nothing here has a lock.  The tables' thread uses it, and the reactor only while that thread has no work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dfs.kv.interfaces import IKeyValueStore

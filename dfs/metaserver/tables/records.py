@@ -4,8 +4,6 @@ Each begins with a version byte, 1.  A record grows by fields annotated ``Since`
 reads what this one wrote.  Nothing here is larger than a name plus a few hundred bytes, whatever the file's size.
 """
 
-from __future__ import annotations
-
 import enum
 from operator import attrgetter
 from typing import Annotated

@@ -11,8 +11,6 @@ replicated state, so the first inventory after a start reads everything.  Only t
 Invariant: the blocks of a node cover the places from the first to the end of its last block, without a gap.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 
@@ -34,7 +32,7 @@ _PLACE = slice(5, 17)
 _NUMBER = slice(1, 9)  # in the bytes of a ReplicaRecord; decoding each record would double the cost of an inventory
 _START = bytes(12)  # below every place
 
-Pair = tuple[bytes, bytes]
+type Pair = tuple[bytes, bytes]
 
 
 def _sum(pairs: Sequence[Pair]) -> int:

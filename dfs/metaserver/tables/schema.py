@@ -2,8 +2,6 @@
 of its key.  Letters are never reused.
 """
 
-from __future__ import annotations
-
 import struct
 
 from dfs.metaserver.tables import records as r

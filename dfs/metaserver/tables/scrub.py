@@ -24,8 +24,6 @@ offset  bytes  the file
 Everything here blocks, and runs on the thread of the tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import closing
 from struct import Struct

@@ -2,8 +2,6 @@
 call reads one bounded page.
 """
 
-from __future__ import annotations
-
 from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import clock, schema

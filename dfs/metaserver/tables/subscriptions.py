@@ -1,7 +1,5 @@
 """Reads of bucket notifications.  How far a target is behind follows from the feeds, also while no gateway runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@ cluster holds.  A page is linearizable; over pages, a file that is there through
 or goes meanwhile may be shown or not.  Under a prefix the order is that of the names, and no other file is read.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Counts the failures that stored bytes survive, so that a merge never makes them less safe (doc/adr/merges.md)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ records.
 Numbers in keys are big endian, so keys sort as their numbers do, and each question is one point or one short range.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from functools import partial

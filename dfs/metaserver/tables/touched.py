@@ -1,7 +1,5 @@
 """Tracks the top folders whose rows have changed, so that the leader reads only those again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

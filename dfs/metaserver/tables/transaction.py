@@ -4,8 +4,6 @@ The rules see nothing of keys and bytes.  They get, change and put records here,
 everything that the command did is undone.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Protocol, cast

@@ -1,7 +1,5 @@
 """Listings of the trash.  It may hold millions of files, so no order reads more than about a page of it."""
 
-from __future__ import annotations
-
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.paging import PAGE_BYTES

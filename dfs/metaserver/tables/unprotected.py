@@ -1,7 +1,5 @@
 """Finds the buckets that have no finished backup by a mirror.  Each call reads one bounded page."""
 
-from __future__ import annotations
-
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.mirrors import details_of, is_current

@@ -1,7 +1,5 @@
 """Filters listings by access rights: views of the store that show only the names which a user may list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

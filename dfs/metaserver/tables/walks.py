@@ -2,8 +2,6 @@
 a check.
 """
 
-from __future__ import annotations
-
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Check, Stage, Walker, WalkRecord

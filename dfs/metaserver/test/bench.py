@@ -1,7 +1,5 @@
 """A machine on a bench: commands in, decoded answers out."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Three real metadata servers in a simulated world, chunk servers that only talk, and clients that ask raw requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Counts the rows that questions read, since tests are never timed."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from dfs.kv.interfaces import IKeyValueStore

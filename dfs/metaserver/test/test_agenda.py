@@ -1,7 +1,5 @@
 """The leader's timers read the folders that have changed or are due, and no others."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """Commands of any content, one after the other: whatever was agreed on is applied, and the same by every member."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

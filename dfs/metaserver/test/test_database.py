@@ -1,7 +1,5 @@
 """What is remembered of the tables, and when they are asked again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Inventories by digest, as metadata compares them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -26,7 +24,7 @@ from dfs.protocol.errors import Forbidden
 from dfs.protocol.values import NodeNumber
 from dfs.test.marks import slow
 
-Replica = tuple[int, int, int]  # file id, index, number
+type Replica = tuple[int, int, int]  # file id, index, number
 
 
 class CompareTests(SynchronousTestCase):

@@ -1,7 +1,5 @@
 """The command line of twistd dfs-meta: what is refused before anything runs."""
 
-from __future__ import annotations
-
 import os
 import socket
 

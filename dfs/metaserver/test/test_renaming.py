@@ -1,7 +1,5 @@
 """A file gets another name."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import scan_all

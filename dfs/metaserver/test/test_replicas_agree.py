@@ -1,7 +1,5 @@
 """Replicas of the state machine hold the same state, however entries were cut into batches (R34, S38)."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

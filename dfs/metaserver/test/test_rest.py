@@ -1,7 +1,5 @@
 """Routine jobs rest twenty times as long as they ran, and a backup that makes progress is not overdue."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase

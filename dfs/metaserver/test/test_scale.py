@@ -1,7 +1,5 @@
 """The cost of an operation does not grow with what is stored (S37)."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import Batch

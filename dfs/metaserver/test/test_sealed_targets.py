@@ -1,7 +1,5 @@
 """The targets of notifications are stored sealed with the cluster's key."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.admin.keys import Rotation

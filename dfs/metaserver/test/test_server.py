@@ -1,7 +1,5 @@
 """A node's life: starts, refusals, crashes, the end."""
 
-from __future__ import annotations
-
 import errno
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Healing never stands still behind drains, slow nodes, lost chunks or lost events, and its debt is what it is."""
 
-from __future__ import annotations
-
 import random
 from types import SimpleNamespace
 from typing import Any, cast

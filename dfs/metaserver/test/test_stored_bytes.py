@@ -1,7 +1,5 @@
 """The bytes of all that a metadata server stores: records, commands of the log, remembered answers."""
 
-from __future__ import annotations
-
 import itertools
 import lzma
 from collections.abc import Iterator

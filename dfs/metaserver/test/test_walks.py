@@ -1,7 +1,5 @@
 """The leader's long jobs read what has changed or is due, and the next leader goes on where the last one was."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from attrs import evolve

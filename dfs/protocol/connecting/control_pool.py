@@ -1,7 +1,5 @@
 """A pool of CONTROL connections, one for each address, each opened when it is first needed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

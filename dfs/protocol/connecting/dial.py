@@ -1,7 +1,5 @@
 """Opens a connection and finishes Hello.  The time allowed begins once the host's name is looked up."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Sequence
 

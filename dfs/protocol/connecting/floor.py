@@ -9,8 +9,6 @@ Later starts do not ask, or one forgotten machine could keep an upgraded cluster
 Everything here blocks, because twistd opens the folder before it has a reactor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import closing, suppress
 

@@ -1,7 +1,5 @@
 """Says Hello to a metadata server as a guest, for programs that have no reactor.  Everything here blocks."""
 
-from __future__ import annotations
-
 import os
 import socket
 

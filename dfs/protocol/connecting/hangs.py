@@ -15,8 +15,6 @@ Rejected: more frequent pings by the server, which older ones do not send; and a
 which the server does not read while its disk is behind.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 
@@ -33,7 +31,7 @@ GREET_AFTER = 0.75
 SUSPECT_TIMEOUT_SHARE = 0.25  # the share of the time for Hello that is left on a machine that hangs
 MAX_DROPOUT_SECONDS = 10.0  # seconds within which an overloaded server is back
 
-Server = tuple[str, str]  # address and name
+type Server = tuple[str, str]  # address and name
 
 
 @define

@@ -1,7 +1,5 @@
 """A long-lived connection between two nodes that reconnects by itself, with backoff."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Accepts connections: the factory that a listening port is given."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from typing import Any
 

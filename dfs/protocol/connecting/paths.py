@@ -13,8 +13,6 @@ any where the system does not tell: there only timeouts and dfs.protocol.connect
 Rejected: TCP_USER_TIMEOUT, which also cuts off a healthy peer that does not read while its disk is behind.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 

@@ -1,7 +1,5 @@
 """A pool of BULK connections for streams of chunks: a few for each address, kept for reuse."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any
@@ -19,7 +17,7 @@ from dfs.protocol.values import Purpose
 from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import Runtime
 
-_Key = tuple[str, str]
+type _Key = tuple[str, str]
 
 
 @define(eq=False)

@@ -5,8 +5,6 @@ full packet.  So a probe says Hello and asks for a large echo.  If that does not
 the server may have gone just then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from twisted.internet.defer import CancelledError, Deferred

@@ -5,8 +5,6 @@ leads long since.  A shorter timeout would fail a leader that is only slow.  Ins
 call is late, and the call ends early only if one of them says that it leads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ The first ticket is asked for beside the first request to metadata, and the next
 a transfer seldom waits for one.  Connections of an earlier ticket are closed between two streams.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure

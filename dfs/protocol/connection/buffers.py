@@ -8,8 +8,6 @@ be resized while a view of it exists, so trying to resize it shows whether it is
 The buffers are shared by all connections of a process.
 """
 
-from __future__ import annotations
-
 import mmap
 from collections import deque
 

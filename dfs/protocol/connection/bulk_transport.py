@@ -20,8 +20,6 @@ the number of threads would be the bound of connections).
 Invariant: while ``unsent`` is not 0, nothing is written to the transport's own buffer, so the order is kept.
 """
 
-from __future__ import annotations
-
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Creating and cancelling a timer costs more than most answers do.  So one timer i
 when it fires it is set again for the earliest that remains.  Most requests have the same timeout, so it fires rarely.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime

@@ -39,8 +39,6 @@ memory is bounded by one frame and one receive; a BLOCK that nobody wants (its s
 over) takes none, so that a stranger whose puts are refused cannot have us hold a MiB for each connection.
 """
 
-from __future__ import annotations
-
 import enum
 import struct
 from collections import deque

@@ -41,8 +41,6 @@ Hello body (also of WELCOME), big endian::
        -   48/80 Noise's message, if HELLO has a claim
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from collections.abc import Callable
@@ -63,6 +61,7 @@ from dfs.protocol.messages.users import SessionToken
 from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.security.noise import DH_LENGTH, TAG_LENGTH, CipherState, HandshakeState, NotAuthentic
 from dfs.protocol.values import NodeName, Purpose, Role
+lazy from dfs.codec.declare import parse_first
 
 MAGIC = b"DFS1"
 NONCE_LENGTH = 32
@@ -121,8 +120,6 @@ def _parse_hello(body: bytes) -> tuple[Hello, int]:
     These are a stranger's first bytes, and come once for each connection.  So the plain ``construct`` layout reads
     them, not generated code.  A dialer uses the codec, because a command starts sooner without importing construct.
     """
-    from dfs.codec.declare import parse_first
-
     return parse_first(Hello, body)
 
 

@@ -5,8 +5,6 @@ receives nothing for too long, if a frame stays incomplete, or if the peer does 
 not count while the side has paused its own reading.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Any

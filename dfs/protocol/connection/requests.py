@@ -6,8 +6,6 @@ belongs to a request that is over is known for what it is and dropped.
 Body of a REQUEST: deadline u32 in ms, then the message.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any

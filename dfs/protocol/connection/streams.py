@@ -16,8 +16,6 @@ A stream that is over may still have blocks on their way; their id is known and 
 are skipped, so the connection stays usable.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Any

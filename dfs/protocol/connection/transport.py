@@ -13,8 +13,6 @@ they are sent at once, which lets the other members write to their disks while t
 A BULK connection is *corked* while it carries a batch: request, bytes and end leave in one send and wake the peer once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from ipaddress import ip_address
 from typing import Any

@@ -1,7 +1,5 @@
 """Messages that read and feed the audit log, and that ask why a request is refused."""
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

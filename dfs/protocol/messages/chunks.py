@@ -2,8 +2,6 @@
 and read chunks.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

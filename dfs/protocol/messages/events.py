@@ -3,8 +3,6 @@
 The folder's feed is the queue, and a position is a stamp of that feed.  doc/adr/bucket-notifications.md has the design.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import U64, AtMost, Since, Text

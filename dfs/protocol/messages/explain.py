@@ -1,7 +1,5 @@
 """Messages that explain why a chunk lies where it lies, and why it is not repaired yet."""
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

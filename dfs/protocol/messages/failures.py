@@ -3,8 +3,6 @@
 A message that is too long is cut, never refused: an error must always reach its reader.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.compile import Codec, Malformed

@@ -5,8 +5,6 @@ applied index that the client has seen, and ``applied`` that of the member that 
 is never below ``at_least`` (R49).
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 A folder's name ends in ``/``.  A top folder has no other ``/``; the top folder "" stands for all names without one.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable
 from typing import Annotated

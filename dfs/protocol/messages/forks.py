@@ -1,7 +1,5 @@
 """Messages about forks: states of the metadata that have changes which the cluster lacks (doc/adr/lineage.md)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from attrs import evolve

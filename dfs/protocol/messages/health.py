@@ -1,7 +1,5 @@
 """Messages in which chunk servers report damage and the health of disks and network, and compare their inventories."""
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

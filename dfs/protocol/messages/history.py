@@ -5,8 +5,6 @@ snapshot, a version id and a place in the feed are all stamps.  The version id 0
 folder, and times in ``_ms`` are wall times or durations.  doc/adr/history.md has the design.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Messages for the notes that `dfs import` keeps in the metadata, outside the folders (doc/adr/import.md)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import AtMost, Text

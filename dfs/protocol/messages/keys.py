@@ -1,7 +1,5 @@
 """Tickets for chunk servers, and the rotation of the cluster's key."""
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

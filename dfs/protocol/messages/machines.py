@@ -2,8 +2,6 @@
 authority.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

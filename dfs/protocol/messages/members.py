@@ -1,7 +1,5 @@
 """Messages between metadata servers, and those about their membership and the cluster's status."""
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

@@ -4,8 +4,6 @@ The writer asks for a plan, stores those bytes anew as the only part of a multip
 ``merge`` of its append (dfs.protocol.values.Merge).
 """
 
-from __future__ import annotations
-
 from dfs.codec.fields import U64
 from dfs.codec.record import record
 from dfs.protocol.messages.files import FileInfo

@@ -1,7 +1,5 @@
 """Backups of the metadata, which a client stores on the chunk servers (doc/adr/metadata-backup.md)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Bytes16, Bytes32, Since

@@ -1,7 +1,5 @@
 """Messages with the metrics of servers and gateways, and with what the console shows of repairs."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Since, Text

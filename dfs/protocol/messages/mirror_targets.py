@@ -6,8 +6,6 @@ The cluster keeps where a mirror copies to, and the secrets for that place.  It 
 Every secret is a field of bytes, which the audit log leaves out.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

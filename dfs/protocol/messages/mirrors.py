@@ -7,8 +7,6 @@ A *whole* mirror has the folder ALL_BUCKETS.  It keeps one further Mirror for ea
 MoveMirror chooses among them by its folder.  The folder "" stands for the files outside buckets.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 import shlex

@@ -4,8 +4,6 @@ A part is an ordinary upload whose CreateUpload has ``part`` set, or a range of 
 the file and the upload; where they do not belong together the answer is UploadGone.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U64, AtMost

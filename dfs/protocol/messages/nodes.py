@@ -1,7 +1,5 @@
 """Messages by which operators manage chunk servers: decommission, maintenance, rebalancing, events and repair."""
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

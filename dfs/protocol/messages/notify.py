@@ -2,8 +2,6 @@
 them.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text

@@ -2,8 +2,6 @@
 them and gives advice.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Actions, statements, and the named policies that are made of them (doc/adr/iam.md)."""
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Iterable

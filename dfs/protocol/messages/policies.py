@@ -1,7 +1,5 @@
 """The redundancy of folders: copies or an erasure code (dfs.protocol.redundancy)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import U16, U32, U64, AtMost, Since

@@ -1,7 +1,5 @@
 """Public access: what everyone may do in a bucket through a gateway, with or without a key."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable
 from typing import Annotated

@@ -3,8 +3,6 @@
 Whoever asks holds the cluster's key and speaks as a metadata server: an operator's command, or a metadata server.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Annotated
 

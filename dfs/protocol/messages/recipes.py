@@ -3,8 +3,6 @@
 A client asks metadata for a recipe and stores its bytes as nameless content, which metadata keeps while it is needed.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.compile import Codec

@@ -10,8 +10,6 @@ the order.  Stale generation names the committed one.  Either way one replica go
 anew since then stays, and so does everything that a former leader ordered.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

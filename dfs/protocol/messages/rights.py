@@ -3,8 +3,6 @@
 dfs.metaserver.access.guard checks them before the handler runs.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
@@ -98,10 +96,10 @@ class Chunks:
 
 
 Named = str | Tagged | Below | Throughout | Listing
-Subject = Named | Former | Chunks | int
+type Subject = Named | Former | Chunks | int
 """A file id stands for the name that the file or upload has now, or had last."""
 
-Need = tuple[int, Subject]
+type Need = tuple[int, Subject]
 """At least one of these actions."""
 
 

@@ -1,7 +1,5 @@
 """Messages from which a client judges how safe the files are: alarms, the census of chunks, and the labels of disks."""
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated
 

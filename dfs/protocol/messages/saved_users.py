@@ -1,7 +1,5 @@
 """The request that brings a user of a backup back.  dfs.protocol.security.backup_keys has what a backup holds."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from attrs import field

@@ -5,8 +5,6 @@ Only addresses and checksums travel.  Unless the answer says that all is stored,
 memory, so the writer must never change it again.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import U8, U32, U64, AtMost, Text

@@ -1,7 +1,5 @@
 """Temporary keys, and the OpenID Connect providers whose people get them (doc/adr/temporary-keys.md)."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Messages that say what uses the space of the disks, and what would free it (doc/adr/disk-space.md)."""
 
-from __future__ import annotations
-
 import enum
 import shlex
 from typing import Annotated

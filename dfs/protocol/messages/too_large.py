@@ -3,8 +3,6 @@
 The limits are those in the annotations of the messages, so every front end gets the same refusal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

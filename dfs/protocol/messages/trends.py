@@ -1,7 +1,5 @@
 """How the used space and the gateways' traffic have changed.  The console draws both."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost

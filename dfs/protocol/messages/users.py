@@ -1,7 +1,5 @@
 """Users, their rights and keys; whether the cluster is protected; what a gateway asks for its users."""
 
-from __future__ import annotations
-
 import enum
 import re
 from typing import Annotated

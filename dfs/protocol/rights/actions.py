@@ -1,7 +1,5 @@
 """The names of S3's actions, with the meaning that they have at MinIO."""
 
-from __future__ import annotations
-
 import re
 from fnmatch import fnmatchcase
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The conditions of statements: their operators, their keys, and whether one holds."""
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Callable, Mapping
@@ -46,7 +44,7 @@ OPERATORS = (
     *(family + order for family in ("Date", "Numeric") for order in (*_ORDERS, "NotEquals")),
 )
 
-Values = Mapping[str, str | None]
+type Values = Mapping[str, str | None]
 """The values of keys.  A key that is missing is absent, and None is a value that is not known.  So is every tag if TAG
 is None."""
 

@@ -13,8 +13,6 @@ even if it is denied.
 The guard of a metadata server decides by this.  The front ends ask it too, to foresee that answer.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping
 from copy import copy

@@ -1,7 +1,5 @@
 """Formats the rules of users, and tells which of them reach beyond a folder."""
 
-from __future__ import annotations
-
 from dfs.protocol.messages import Permit, Right, Rule
 from dfs.protocol.messages.permits import actions_of
 

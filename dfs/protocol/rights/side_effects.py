@@ -4,8 +4,6 @@ Some requests have the effect of an action that their row in the table of messag
 by prefix have always allowed them without it.  A user needs no Allow for such an action, but a Deny of it holds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ Rules and permits are the short forms that all releases store and show.  They be
 nothing stored is migrated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from dfs.protocol.errors import BadRequest

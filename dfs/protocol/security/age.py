@@ -12,8 +12,6 @@ There is no parser of headers.  dfs derives all that a header is made of (mirror
 header again and compares.  That also refuses a valid file of age that somebody else has made for the recipient.
 """
 
-from __future__ import annotations
-
 import hmac
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
@@ -23,6 +21,9 @@ from typing import Any
 
 from attrs import field, frozen
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+lazy from Crypto.Cipher import ChaCha20_Poly1305
+lazy from Crypto.Hash import SHA256
+lazy from Crypto.Protocol.KDF import HKDF
 
 CHUNK = 64 << 10
 TAG = 16
@@ -49,17 +50,12 @@ class Inauthentic(Exception):
 
 def hkdf(secret: bytes, salt: bytes, info: bytes, length: int = 32) -> bytes:
     """HKDF-SHA256 (RFC 5869)."""
-    from Crypto.Hash import SHA256
-    from Crypto.Protocol.KDF import HKDF
-
     key = HKDF(secret, length, salt, SHA256, context=info)
     assert isinstance(key, bytes)
     return key
 
 
 def _cipher(key: bytes, nonce: bytes) -> Any:
-    from Crypto.Cipher import ChaCha20_Poly1305
-
     return ChaCha20_Poly1305.new(key=key, nonce=nonce)
 
 

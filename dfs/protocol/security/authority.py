@@ -8,8 +8,6 @@ too, so a gateway can store its certificate without storing a secret.
 ``cryptography.x509`` takes long to import, so servers import this module only when they need it.
 """
 
-from __future__ import annotations
-
 import hmac
 import ipaddress
 from collections.abc import Iterable

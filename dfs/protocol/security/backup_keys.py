@@ -19,8 +19,6 @@ The key of AES is HKDF-SHA256 of the shared secret, with both public keys as its
 is zero.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac
@@ -30,6 +28,7 @@ from typing import Annotated, Any
 
 from attrs import field, frozen
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+lazy from Crypto.Cipher import AES
 
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.fields import AtMost
@@ -203,8 +202,6 @@ def _key_id(public_key: bytes) -> bytes:
 
 def _cipher(shared: bytes, head: bytes, public_key: bytes) -> Any:
     """AES-GCM for one use, which has been given the head as its associated data."""
-    from Crypto.Cipher import AES  # here, so that commands which encrypt nothing start without it
-
     cipher = AES.new(age.hkdf(shared, b"", b"dfs backup 1" + head + public_key), AES.MODE_GCM, nonce=_NONCE)
     cipher.update(head)
     return cipher

@@ -1,7 +1,5 @@
 """The credential that a dialer proves in Hello, and the session to which a client's grants are bound."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from functools import lru_cache

@@ -15,8 +15,6 @@ receipt key   cluster id                               ``dfs receipt 1``
 MACs are HMAC-SHA256 and are compared in constant time.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import struct
@@ -24,6 +22,8 @@ from collections.abc import Callable
 from functools import cached_property
 
 from attrs import evolve, frozen
+lazy from Crypto.Hash import SHA256  # clients, which have no cluster key, start without pycryptodome
+lazy from Crypto.Protocol.KDF import HKDF
 
 from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U32
@@ -55,9 +55,6 @@ _RECEIPTS = b"dfs receipt 1"
 
 def _hkdf(key: bytes, salt: bytes, context: bytes, count: int) -> list[bytes]:
     """Derive ``count`` keys by HKDF-SHA256."""
-    from Crypto.Hash import SHA256  # clients, which have no cluster key, start without pycryptodome
-    from Crypto.Protocol.KDF import HKDF
-
     derived = HKDF(key, KEY_LENGTH, salt, SHA256, count, context)
     return [derived] if isinstance(derived, bytes) else list(derived)
 

@@ -6,8 +6,6 @@ signs that, and a client that sees it puts without a label.  A put without a lab
 writes a client of before labels, and what it writes cannot be named by a rebuild.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from dfs.codec.compile import Codec

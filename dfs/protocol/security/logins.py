@@ -7,8 +7,6 @@ mistyped.  The addresses may be changed by hand, or left out with their ``@``.
 A temporary key has its session token in the place of USER, and the number of its parent.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -8,8 +8,6 @@ keys will encrypt.  So other bytes get other keys, even if the random bytes are 
 doc/adr/encrypted-backups.md has the whole format.
 """
 
-from __future__ import annotations
-
 import hmac
 
 from attrs import field, frozen

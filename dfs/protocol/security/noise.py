@@ -13,8 +13,6 @@ The tests hold this module to the published vector and to the ``noiseprotocol`` 
 because it limits a message to 65,535 bytes, where a frame has a MiB.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import struct

@@ -6,8 +6,6 @@ A client of 0.7.0 carries nothing but a ReadGrant's two fields to the chunk serv
 ``mac``          start (6 bytes), end (6), the content's chunk size (4), and the first half of the MAC (16)
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from dfs.protocol.redundancy import chunk_of

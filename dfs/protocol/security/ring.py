@@ -14,8 +14,6 @@ A ring that was never changed is written as its one key of 32 bytes, which all r
       -4     4   the beginning of the SHA-256 of all before
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Annotated
 

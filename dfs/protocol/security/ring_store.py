@@ -4,8 +4,6 @@
 with that key.  So a copy of the folder alone gives no key away.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable, Container
 from contextlib import suppress

@@ -4,8 +4,6 @@ It is sealed with the disk key, because whoever has it is an admin of the cluste
 Everything here blocks.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import closing

@@ -5,8 +5,6 @@ key: the lasting key of a user, or the one that the cluster keeps for a provider
 secret; it stands in presigned links and in Hello.
 """
 
-from __future__ import annotations
-
 import base64
 import enum
 import hmac

@@ -1,7 +1,5 @@
 """A little world for tests: two simulated hosts, a recording service, connections between them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 
@@ -11,6 +9,7 @@ from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.internet.interfaces import IPushProducer
 from twisted.internet.protocol import Protocol
 from zope.interface import implementer
+lazy from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.listen import ServerFactory
@@ -190,8 +189,6 @@ class Testbed:
 
     def raw(self, protocol: Protocol) -> Any:
         """A connection that speaks whatever the test writes."""
-        from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
-
         self.world.run_until(connectProtocol(TCP4ClientEndpoint(self.here.reactor, self.there.ip, PORT), protocol))
         return protocol
 

@@ -1,7 +1,5 @@
 """Messages for tests, made of their layouts: one full and one bare of each."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Blocks carry checksums that any cut of the same bytes satisfies and any other bytes do not."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from attrs import evolve

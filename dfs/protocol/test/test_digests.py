@@ -1,7 +1,5 @@
 """Digests of bytes, and of ranges of replicas."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Hostile bytes on a port: the others are served, nothing grows, nothing crashes (S43)."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable

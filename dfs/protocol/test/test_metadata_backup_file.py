@@ -1,7 +1,5 @@
 """The bytes of a backup of the metadata."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.metadata_backup_file import BackupHead, BackupReader, BadBackup, backup_key, seal_block

@@ -1,7 +1,5 @@
 """Streams over slow links, and to readers that take nothing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -10,8 +10,6 @@ whose majorities do not overlap.  Two more keep the group available: a new voter
 answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dfs.raft.codec import CodecError

@@ -4,8 +4,6 @@ Pre-vote, check-quorum and stickiness are always on: each of them alone lets a b
 unseat leaders for ever or keep a deposed one.
 """
 
-from __future__ import annotations
-
 from dfs.raft.core import config_change, read_index, replication
 from dfs.raft.core.state import State
 from dfs.raft.core.types import Role

@@ -12,8 +12,6 @@ A member without tables is elected only if it holds entries that the others lack
 log, and hands over to the first member that can serve.
 """
 
-from __future__ import annotations
-
 from dfs.raft.core import config_change
 from dfs.raft.core.state import LAST_RESORT_TIMEOUTS, State
 from dfs.raft.core.types import Refusal, Role, TransferTaken

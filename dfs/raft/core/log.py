@@ -14,8 +14,6 @@ bytes and of entries.
 Invariants: boundary <= durable <= handed <= last; cached entries are contiguous and end at last.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import takewhile

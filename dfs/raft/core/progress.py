@@ -10,8 +10,6 @@ Invariants: match < next; match only rises, unless the follower has forgotten en
 transfer.
 """
 
-from __future__ import annotations
-
 import enum
 
 

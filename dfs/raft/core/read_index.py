@@ -10,8 +10,6 @@ counts only if it matches the request, the term and the leader.  The reads fail 
 time-out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.raft.core.progress import Mode

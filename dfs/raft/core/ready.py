@@ -1,7 +1,5 @@
 """Builds the Ready that tells the caller what to do, and takes in the answers of the disk and the state machine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.raft.core import config_change, election, read_index, replication

@@ -1,7 +1,5 @@
 """The leader's side of replication: what to send, what an answer means, what is committed (thesis 3.5, 3.6)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from dfs.raft.codec import encode_entry

@@ -1,7 +1,5 @@
 """Tracks the leader's snapshot transfers.  The bytes are sent outside the core."""
 
-from __future__ import annotations
-
 from dfs.raft.core import config_change, replication
 from dfs.raft.core.progress import Mode, Progress
 from dfs.raft.core.state import State

@@ -7,8 +7,6 @@ not.
 The other modules of this package are functions over this state, one idea each.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The values that go into the core and come out of it."""
 
-from __future__ import annotations
-
 import enum
 from typing import Protocol
 

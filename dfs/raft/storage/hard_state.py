@@ -10,8 +10,6 @@ Kept apart from the log in two checksummed copies (:mod:`dfs.raft.storage.mirror
       18     n   the member voted for in this term, UTF-8; none if the length is 0
 """
 
-from __future__ import annotations
-
 import struct
 
 from dfs.disk.interfaces import IDisk

@@ -12,8 +12,6 @@ the file ``identity`` in two copies (:mod:`dfs.raft.storage.mirrored_record`, ki
              m   the payload of log entry 1, to the end; nothing where the member joined later
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Collection
 

@@ -10,8 +10,6 @@ in two copies (:mod:`dfs.raft.storage.mirrored_record`, kind 4), created with th
       16     n   payload of the configuration as of the mark
 """
 
-from __future__ import annotations
-
 import struct
 
 from dfs.disk.errors import DiskFull

@@ -18,8 +18,6 @@ begins, big endian::
       24     n   payload of the latest configuration at or below the base; none: the founders'
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Sequence

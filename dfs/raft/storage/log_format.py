@@ -41,8 +41,6 @@ the entry before besides).  The segment's checksum seeds each batch header's, so
 bytes inside a payload can never look like a batch header of this segment.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 

@@ -6,8 +6,6 @@ however short the entries are.  A cut shortens or drops the spans above it and
 the next batch begins a new one: what a span still covers is never superseded.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 

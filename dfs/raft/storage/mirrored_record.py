@@ -15,8 +15,6 @@ One copy, at offset 0 and again at offset 4,096 (big endian)::
       16     n   payload
 """
 
-from __future__ import annotations
-
 import struct
 from contextlib import closing, suppress
 

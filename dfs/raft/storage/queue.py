@@ -9,8 +9,6 @@ A full disk is treated as a write that hangs.  The batch is kept and retried eve
 leader hands over unless too many of the others are full too.  Any other error is fatal.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -33,7 +31,7 @@ BATCH_LENGTH = 16 << 20
 """Bytes of entries that end a batch: the next Readys go into the next one."""
 RETRY_DELAY = 1.0
 MAX_WAITING_READYS = 256  # Readys
-_NOT_WRITTEN = object()
+_NOT_WRITTEN = sentinel("_NOT_WRITTEN")
 
 
 def merge(readys: Sequence[Ready]) -> Write:

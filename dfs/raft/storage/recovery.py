@@ -29,8 +29,6 @@ the kernel may hold clean pages that never reached the disk: Rebello et al., "Ca
 Applications Recover from fsync Failures?", ATC 2020.)
 """
 
-from __future__ import annotations
-
 from attrs import define, field
 
 from dfs.disk.interfaces import IDisk

@@ -12,8 +12,6 @@ A new folder is founded in an order that a crash cannot confuse: first
 again; one with files but neither name is refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -3,8 +3,6 @@
 Checksums are plain numbers here; what they cover is told in dfs.raft.codec.
 """
 
-from __future__ import annotations
-
 from construct import (
     Byte,
     Bytes,

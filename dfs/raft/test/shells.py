@@ -3,8 +3,6 @@
 The transport is a list of scheduled calls with drawn delays; a cut link drops.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -30,7 +28,7 @@ from dfs.runtime.interfaces import LocalServers
 from dfs.simulation.world.host import SimulatedHost, World
 
 _MARK = struct.Struct(">QQ")
-State = tuple[SnapshotMark, tuple[bytes, ...]]
+type State = tuple[SnapshotMark, tuple[bytes, ...]]
 EMPTY: State = (SnapshotMark(0, 0), ())
 
 

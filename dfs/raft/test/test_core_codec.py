@@ -1,7 +1,5 @@
 """Messages, entries and the founding as bytes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """The bytes on disk: golden, and closed against damage."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.codec import encode_entry

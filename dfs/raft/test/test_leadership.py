@@ -1,7 +1,5 @@
 """Who is told that this member leads, and when."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.core.types import Role, SoftState

@@ -1,7 +1,5 @@
 """The shell: three members in one simulated world, with crashes, cuts and failing disks."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from typing import Any

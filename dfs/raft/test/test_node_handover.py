@@ -1,7 +1,5 @@
 """The shell: leadership handed over, reads on followers, the mark of a failed sync."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

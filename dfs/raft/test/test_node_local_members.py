@@ -1,7 +1,5 @@
 """Reads without a round of heartbeats, where a quorum runs in one process (R47)."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.membership import AddLearner, Remove

@@ -1,7 +1,5 @@
 """The shell: a member whose tables were lost and whose log was not is still one that counts."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.errors import NotLeader

@@ -1,7 +1,5 @@
 """The shell: members come and go while entries are proposed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Members whose own loop is too busy to tick on time (R10, R11)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The whole shell under random crashes, kills, cuts and losses, with snapshots every few entries."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

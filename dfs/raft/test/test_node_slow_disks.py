@@ -1,7 +1,5 @@
 """Disks that stall, spin up or hang (R12), and how much of the log is kept for members that lag."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The shell: members that compact their logs and send each other snapshots."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

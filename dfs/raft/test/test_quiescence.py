@@ -1,7 +1,5 @@
 """Idle members of one process send nothing, and notice as much and as soon as members that tick."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The leader's side of a snapshot transfer: its window, its end, its rest."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed

@@ -1,7 +1,5 @@
 """Who waits for proposals and reads is answered once."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.core.types import Proposed, ReadState, Refusal

@@ -1,7 +1,5 @@
 """Addresses as people write them, and the endpoints that dial them."""
 
-from __future__ import annotations
-
 from twisted.internet.endpoints import HostnameEndpoint, TCP6ClientEndpoint
 from twisted.internet.error import TimeoutError
 from twisted.internet.protocol import Factory, Protocol

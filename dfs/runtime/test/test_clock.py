@@ -1,7 +1,5 @@
 """The wall clock may step; timers do not notice."""
 
-from __future__ import annotations
-
 import time
 
 from twisted.internet import base

@@ -1,7 +1,5 @@
 """How a daemon ends that cannot go on."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Endpoint descriptions: where a server listens, and whether it can."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

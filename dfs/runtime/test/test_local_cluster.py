@@ -1,7 +1,5 @@
 """Whose servers run where a cluster file says."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

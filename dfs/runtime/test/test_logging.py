@@ -1,7 +1,5 @@
 """The daemons' logs as JSON."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Host names when name servers are slow, dead or wrong."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred

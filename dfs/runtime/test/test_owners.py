@@ -1,7 +1,5 @@
 """Whose folder and key it is."""
 
-from __future__ import annotations
-
 import os
 from types import SimpleNamespace
 

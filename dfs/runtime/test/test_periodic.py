@@ -1,7 +1,5 @@
 """Periodic jobs that are coroutines."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """What a node lives on in production."""
 
-from __future__ import annotations
-
 import resource
 import subprocess
 import sys

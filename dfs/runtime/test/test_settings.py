@@ -1,7 +1,5 @@
 """Settings: where a value comes from, what is refused, and units."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

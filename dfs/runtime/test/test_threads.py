@@ -1,7 +1,5 @@
 """Real threads: order in a serial executor, results on the reactor thread, batches, stopping."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

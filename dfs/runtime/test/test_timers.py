@@ -1,7 +1,5 @@
 """Tickers, deadlines and back-off, on a clock turned by hand."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -6,8 +6,6 @@ member that is asked passes those on to its machine.  After a restart, the forks
 which hosts to look.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from dfs.client.admin.status import ask

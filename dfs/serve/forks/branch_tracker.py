@@ -5,8 +5,6 @@ It observes the branches on the disks and those that answer on the network, has 
 too, and this machine's servers are kept away from its members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import combinations
 

@@ -4,8 +4,6 @@ Evidence is a lineage with changes that a leader may lack: that of a member's fo
 has last served.  A leader that lacks it records a fork.  It then erases nothing, and tells the owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -7,8 +7,6 @@ Design: the members' reports are sorted into branches by their lineages, and :mo
 those.  A branch that this machine does not follow is *foreign*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from attrs import evolve, frozen

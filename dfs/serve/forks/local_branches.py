@@ -3,8 +3,6 @@
 A disk with a member of another branch keeps that branch's config, and so the names and addresses of its members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import frozen
@@ -19,7 +17,7 @@ from dfs.serve.forks.leaders import Observation
 from dfs.serve.machine import Machine
 from dfs.serve.record import DiskRecord, MachineConfig
 
-Members = list[tuple[Disk, DiskRecord]]
+type Members = list[tuple[Disk, DiskRecord]]
 
 
 @frozen

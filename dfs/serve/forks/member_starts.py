@@ -1,7 +1,5 @@
 """Lets this machine's members start, after their folders have been compared by :mod:`dfs.serve.forks.rollback`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from attrs import evolve

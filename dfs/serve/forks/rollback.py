@@ -5,8 +5,6 @@ Raft assumes that no member forgets.  A member that was put back catches up like
 elect one of themselves and make the past the present.  So such members start only while they stay a minority.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from dfs.metaserver.lineage_file import MemberLineage

@@ -4,8 +4,6 @@ Such a folder is renamed, and so *set aside*.  dfs.erasing lets it be deleted on
 removal.  Every other one stays until the owner types `dfs meta discard`, which status prints.
 """
 
-from __future__ import annotations
-
 import enum
 import os
 from functools import partial

@@ -10,8 +10,6 @@ with an old disk, which must not disturb the real cluster.  What it lists decide
 - otherwise that is a *split brain*, which only the owner can end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from dfs.client.admin.status import ask

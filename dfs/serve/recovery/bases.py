@@ -2,8 +2,6 @@
 *base*.  Pure.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Sequence
 

@@ -4,8 +4,6 @@
 goes on to the next base when one is damaged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime

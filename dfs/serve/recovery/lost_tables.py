@@ -3,8 +3,6 @@
 See doc/adr/damaged-tables.md.  The work is that of `--recover`, without the steps that can lose a change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.protocol.values import NodeState

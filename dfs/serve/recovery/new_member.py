@@ -2,8 +2,6 @@
 :mod:`dfs.serve.recovery.restore` there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from attrs import evolve

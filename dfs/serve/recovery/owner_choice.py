@@ -5,8 +5,6 @@ becomes the base of a recovery.  Either way the choice is recorded in the tables
 branches find it, and follow.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 

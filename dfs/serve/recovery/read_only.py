@@ -5,8 +5,6 @@ servers keep the writes of their start in memory (:mod:`dfs.disk.overlay`).  All
 not know, and no lock is taken.  So the cluster may run beside them, and no second history arises on its disks.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress

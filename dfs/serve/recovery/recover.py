@@ -6,8 +6,6 @@ may be left somewhere.  :mod:`dfs.serve.recovery.bases` chooses among the states
 :mod:`dfs.serve.recovery.owner_choice`.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ The command leaves a request in the disk's folder.  That process does the work, 
 may write the disk may ask.  Each kind has a file of its own, because a running older release must not mistake it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -32,7 +30,7 @@ STOP = "stop the running `dfs serve`, then run this command again"
 RESTART = "restart `dfs serve`, then run this command again"
 AGAIN = "start `dfs serve`, then run this command again if it does not go on"
 
-Handler = Callable[[str], Awaitable[str]]
+type Handler = Callable[[str], Awaitable[str]]
 """Takes the path in a request, or "".  It returns the outcome, or raises CommandFailed."""
 
 

@@ -12,8 +12,6 @@ If a member has lost only its tables, and its log reaches back to the backup, st
 Raft then replays the log, so the history stays the same and no further step is needed.  :func:`replay` does only that.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress

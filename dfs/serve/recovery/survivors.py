@@ -5,8 +5,6 @@ That loses no change, so its log is continued where it lies.  A `--recover` may,
 :mod:`dfs.serve.recovery.recover`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 

@@ -4,8 +4,6 @@ Waiting until a crash shows what was not synced takes luck, and repair makes up 
 acknowledgement is compared with the disks when its client hears it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dfs.chunkserver.files.paths import Layout

@@ -1,13 +1,11 @@
 """Compares the audit log with what clients were told.  For the simulator, and for tests on real processes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable, Sequence
 
 from dfs.protocol.audit_lines import Line
 
-Deed = tuple[str, str]
+type Deed = tuple[str, str]
 """The action of a line, or its request if it has none or several; and its first name, or the user that it is about."""
 
 

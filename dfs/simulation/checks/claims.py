@@ -16,8 +16,6 @@ Health cannot know everything, and the check allows for that:
 - Nobody knows of rot before it is read.  So a disk that may have rotted is counted among the destroyed ones.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection
@@ -46,7 +44,7 @@ CLAIM_TIMEOUT = 600.0
 POLL_INTERVAL = 0.25  # between two looks at the faults
 MIN_UNFILLED_BYTES = 1 << 39  # free bytes of a disk that no fault has filled, at least
 
-FailureDomain = tuple[str, ...]
+type FailureDomain = tuple[str, ...]
 """The servers of one disk or machine."""
 
 

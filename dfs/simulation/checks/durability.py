@@ -16,8 +16,6 @@ At any time when every disk is there: each committed chunk lies whole on as many
 Coded chunks have invariants of their own: :mod:`dfs.simulation.checks.shards`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from dfs.chunkserver.files.paths import Layout

@@ -4,8 +4,6 @@ Free space is polled, and a poll's result is passed on by the next report.  So t
 kind of server, and the leader must know of the room once they are over.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.cluster import disk_space
 from dfs.simulation.cluster.cluster import ClusterSettings
 

@@ -2,8 +2,6 @@
 hold.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from itertools import pairwise
 from typing import Any

@@ -9,8 +9,6 @@ waits for something in its ``finally``.  It may also release a lock, and so wake
 are the killing, not a defect, and are not told.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Callable

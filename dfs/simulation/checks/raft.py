@@ -11,8 +11,6 @@ Everything is looked at once, when it is new: the cost is that of what changed, 
 comparisons.  What is remembered is bounded by :data:`KEPT`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 

@@ -8,8 +8,6 @@ At any time:
 Once all is well again, each chunk has the scheme that its folder asks for, one shard on a disk, and no other pieces.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Container, Iterator
 
@@ -24,7 +22,7 @@ from dfs.simulation.cluster.inspection import Chunk, committed_chunks
 
 MANY = 100_000  # more files than a run has
 
-Read = Callable[[str, Chunk], bytes | None]
+type Read = Callable[[str, Chunk], bytes | None]
 """The bytes of a piece on a node's disk, if they are the recorded ones."""
 
 

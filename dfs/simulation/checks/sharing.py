@@ -3,8 +3,6 @@
 The counts that the state machine keeps step by step are counted anew from the tables.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

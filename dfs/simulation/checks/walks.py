@@ -2,8 +2,6 @@
 find them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.kv.interfaces import IKeyValueStore

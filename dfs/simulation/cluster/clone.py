@@ -4,8 +4,6 @@ The copy has the bytes that the disks hold at one instant, as if every process h
 original's faults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

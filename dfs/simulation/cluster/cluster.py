@@ -11,8 +11,6 @@ With ``ClusterSettings.shares_disks`` each chunk server's disk has a device numb
 member lies on that of the n-th chunk server.  It reports the same device, and advertises a port of the same IP.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from typing import Any
 

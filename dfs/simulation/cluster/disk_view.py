@@ -3,8 +3,6 @@
 Encrypted files are seen decrypted, but by :func:`peek`, which gives what a thief would see.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from dfs.disk.encrypted import EncryptedFile

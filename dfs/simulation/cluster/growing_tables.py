@@ -2,8 +2,6 @@
 disk, so it is converted to itself.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.disk.interfaces import IDisk

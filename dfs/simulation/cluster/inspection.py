@@ -4,8 +4,6 @@ A simulation is one process with one thread, so it may look at any moment betwee
 a server that starts or stops is None.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import copy
 

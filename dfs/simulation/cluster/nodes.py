@@ -5,8 +5,6 @@ here: a fatal error ends the process, SIGTERM stops the service and then ends it
 starts itself again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -31,7 +29,7 @@ class Program(Protocol):
     def stopService(self) -> Any: ...
 
 
-Build = Callable[[Runtime, IDisk, Callable[[str], None]], Program]
+type Build = Callable[[Runtime, IDisk, Callable[[str], None]], Program]
 """Runtime, disk, and what to call with a message when the process cannot go on."""
 
 

@@ -2,8 +2,6 @@
 fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 from weakref import WeakKeyDictionary
 

@@ -7,8 +7,6 @@ work).  A kind of fault draws from ``ground.dice``, ends by :meth:`FaultContext.
 :meth:`FaultContext.note`, and need not care.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Disk faults: disks that are slow, full, fail, or hold other bytes than were written."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.disk.errors import DiskError
@@ -218,7 +216,7 @@ def put_back(context: FaultContext, rot_map: RotMap, spot: Spot | None) -> None:
         context.start(spot.node)
 
 
-Kind = Callable[[FaultContext, RotMap], None]
+type Kind = Callable[[FaultContext, RotMap], None]
 
 KINDS: dict[str, tuple[Kind, float]] = {
     "slow_disk": (slow_disk, 2.0),

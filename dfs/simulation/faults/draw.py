@@ -1,7 +1,5 @@
 """Schedules the faults of a run from its seed, and ends them all afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 from functools import partial
 
@@ -13,7 +11,7 @@ from dfs.simulation.faults.metadata_admin import MetadataAdmin
 from dfs.simulation.faults.node_admin import NodeAdmin
 from dfs.simulation.faults.rot_map import RotMap
 
-Mix = Mapping[str, float]
+type Mix = Mapping[str, float]
 """How often (weights) which kind comes; those that are not named never do."""
 
 USUAL: Mix = {

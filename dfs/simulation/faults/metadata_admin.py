@@ -6,8 +6,6 @@ switched off, for it may not disturb the others (R57).  What a change came to is
 operator looks who belongs, ends the others and lets learners vote (:meth:`MetadataAdmin.finish`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
@@ -26,7 +24,7 @@ MAX_MEMBERS = 6
 VOTERS_TIMEOUT = 30.0
 """Seconds from the heal until everybody who belongs must vote."""
 
-Change = Callable[[], Coroutine[Any, Any, None]]
+type Change = Callable[[], Coroutine[Any, Any, None]]
 
 
 class MetadataAdmin:
@@ -175,7 +173,7 @@ def rotate(context: FaultContext, operator: MetadataAdmin) -> None:
     operator.begin("key rotated", "", operator.rotate)
 
 
-Kind = Callable[[FaultContext, MetadataAdmin], None]
+type Kind = Callable[[FaultContext, MetadataAdmin], None]
 
 KINDS: dict[str, tuple[Kind, float]] = {
     "transfer": (transfer, 1.0),

@@ -1,7 +1,5 @@
 """Network faults: partitions in one or both directions, broken connections, and slow or narrow links."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.simulation.cluster.cluster import PORT
@@ -152,7 +150,7 @@ def _widen(context: FaultContext, here: str) -> None:
             context.world.network.restore(host.ip, here)
 
 
-Kind = Callable[[FaultContext], None]
+type Kind = Callable[[FaultContext], None]
 
 KINDS: dict[str, tuple[Kind, float]] = {
     "cut_pair": (cut_pair, 3.0),

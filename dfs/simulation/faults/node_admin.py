@@ -6,8 +6,6 @@ or does not end in its time, is taken back after the last fault (:meth:`NodeAdmi
 drained, every chunk must have enough copies elsewhere; its disk is destroyed then, and nothing may be lost (S18).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from functools import partial
 
@@ -232,7 +230,7 @@ def enlarge(context: FaultContext, node_admin: NodeAdmin) -> None:
         node_admin.enlarge()
 
 
-Kind = Callable[[FaultContext, NodeAdmin], None]
+type Kind = Callable[[FaultContext, NodeAdmin], None]
 
 KINDS: dict[str, tuple[Kind, float]] = {
     "drain": (drain, 1.0),

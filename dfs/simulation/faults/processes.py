@@ -1,7 +1,5 @@
 """Process faults: servers that are killed, lose power, are stopped or paused; clocks that step and drift."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 
@@ -155,7 +153,7 @@ def step_clock(context: FaultContext) -> None:
     context.note("clock step", host.name)
 
 
-Kind = Callable[[FaultContext], None]
+type Kind = Callable[[FaultContext], None]
 
 KINDS: dict[str, tuple[Kind, float]] = {
     "kill_meta": (kill_meta, 3.0),

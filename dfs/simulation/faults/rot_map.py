@@ -8,8 +8,6 @@
 Rot of a server's own files is taken back after a while, as somebody does who puts back the disk's other half.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from attrs import define

@@ -3,8 +3,6 @@
 The member must replace them by itself.  The fault comes while all other members run with sound tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.kv.errors import StoreCorrupt

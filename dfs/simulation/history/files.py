@@ -9,8 +9,6 @@ That is the whole promise about names: an acknowledged upload is there until it 
 away, what was refused never appears, and of two uploads of one name one wins.
 """
 
-from __future__ import annotations
-
 import enum
 
 from attrs import define, field

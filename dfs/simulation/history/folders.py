@@ -4,8 +4,6 @@ A quota, a listing and the rename of a folder concern many names at one instant,
 Each method gives the answer that a client must get, and the folders afterwards.  Sizes tell files apart.
 """
 
-from __future__ import annotations
-
 from attrs import evolve, frozen
 
 from dfs.protocol.errors import FileExists, FileNotFound, FolderNotEmpty, QuotaExceeded
@@ -90,4 +88,4 @@ class Tree:
         return evolve(self, files=frozenset(each for each in self.files if each[0] != name))
 
 
-Outcome = tuple[object, Tree]
+type Outcome = tuple[object, Tree]

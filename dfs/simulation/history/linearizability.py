@@ -13,8 +13,6 @@ search is Wing and Gong's (1993), depth first, with a memory of visited (set of 
 The budget is counted in steps, not in seconds, so that the verdict is the same on every machine.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Protocol

@@ -10,8 +10,6 @@ that holds also for requests that the client made again and again over many conn
 See :func:`wrong_answers` for what must hold in any order.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -88,7 +86,7 @@ def _missing(file: GetFile) -> FileNotFound:
 UNKNOWN = bytes(32)
 """The digest of a commit that nobody here asked for: see MetadataHistory.reserved."""
 
-Answered = tuple[object, object]
+type Answered = tuple[object, object]
 """A request with its answer, None as long as there is none."""
 
 

@@ -4,8 +4,6 @@ A name is a register that is absent or holds a :class:`Version`.  Each write has
 bytes, so stamp and bytes tell versions apart as their ids do, also where nobody heard the id.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator
 from itertools import count
@@ -33,9 +31,9 @@ class Version:
         return state is not None and (state.stamp, state.content) == (self.stamp, self.content)
 
 
-State = Version | None
-Condition = Callable[[State], bool]
-Effect = Callable[[State], State]
+type State = Version | None
+type Condition = Callable[[State], bool]
+type Effect = Callable[[State], State]
 
 
 @define(eq=False)

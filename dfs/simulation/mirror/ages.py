@@ -2,8 +2,6 @@
 drop` with an age, or with its lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

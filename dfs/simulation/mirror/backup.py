@@ -2,8 +2,6 @@
 had.
 """
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 from dfs.client.api import Client

@@ -1,7 +1,5 @@
 """A mirror of all buckets, while buckets and users come and go.  At the end a new cluster is restored from it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import nullcontext

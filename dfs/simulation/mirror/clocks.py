@@ -1,7 +1,5 @@
 """Wall clocks that are ahead or behind by hours to decades, from a start or by a step, and are then corrected."""
 
-from __future__ import annotations
-
 from dfs.simulation.mirror.sites import DAY, Sites
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import EPOCH, SimulatedHost

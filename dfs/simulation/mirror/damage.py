@@ -1,7 +1,5 @@
 """The target loses or changes a file.  The weekly test must find that unasked, and a repair must end the alarm."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.client.backup.check import check

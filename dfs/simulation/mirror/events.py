@@ -1,7 +1,5 @@
 """The changes that users make in the mirrored folder, and checks that the mirror holds mass deletes back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import suppress
 from functools import partial
@@ -175,7 +173,7 @@ class Owner:
         await self.sites.blackout(dice.pick([600.0, 5 * 3600.0, 40 * 3600.0]))
 
 
-Event = Callable[[Owner, Dice], Coroutine[Any, Any, None]]
+type Event = Callable[[Owner, Dice], Coroutine[Any, Any, None]]
 
 CHANGES: list[tuple[Event, float]] = [
     (Owner.write, 4.0), (Owner.rename, 2.0), (Owner.delete, 2.0), (Owner.ransomware, 1.0),

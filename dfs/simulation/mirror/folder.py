@@ -1,7 +1,5 @@
 """The mirrored folder: its changes, and every state that it had."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Iterable, Mapping
 from typing import Any
 
@@ -12,7 +10,7 @@ from dfs.client.backup.target.state import OWN_FILES
 from dfs.runtime.concurrency import gather
 from dfs.simulation.mirror.sites import FOLDER, Sites
 
-Tree = Mapping[str, bytes]
+type Tree = Mapping[str, bytes]
 """The content of each path."""
 
 

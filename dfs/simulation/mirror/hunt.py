@@ -1,7 +1,5 @@
 """One seed of ``dfs sim --focus mirror``: events and faults, then calm, and at last the end of the source."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection

@@ -1,7 +1,5 @@
 """The source loses the bytes of a file.  Its copy must stay whatever the owner does next, and must mend it."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 from dfs.client.api import Client

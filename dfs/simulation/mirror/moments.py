@@ -2,8 +2,6 @@
 that is plainly wrong is reported.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from dfs.client.errors import BadRequest, FileNotFound, HistoryGone

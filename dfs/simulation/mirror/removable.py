@@ -3,8 +3,6 @@
 Meanwhile the owner changes, renames and loses files, and restores at any moment.  restores.py judges what comes back.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Coroutine
 from functools import partial

@@ -7,8 +7,6 @@
 Both are judged by what the owner has done and got back, and never by the records of the mirror.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import nullcontext
 from datetime import UTC, datetime

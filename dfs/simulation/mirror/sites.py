@@ -1,7 +1,5 @@
 """The source cluster, the target cluster, and the process of the mirror between them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -3,8 +3,6 @@
 It knows only what the owner has done and when.  Times are wall times in seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from itertools import product
 from math import inf

@@ -1,7 +1,5 @@
 """A machine's socket for USB disks, in which a disk is plugged in, unmounted, pulled and swapped."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ A seed is fresh only once: code that was mended until a seed passes is no longer
 seeds of its own, and a further run on the same commit goes on where the record ends.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -3,8 +3,6 @@
 Sums are kept as they grow and results are not: a run of a thousand hours takes the memory of one.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Mapping

@@ -4,8 +4,6 @@
 them, and :mod:`dfs.simulation.runs.shrink` makes a failing one smaller.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable
 from functools import partial
@@ -26,7 +24,7 @@ from dfs.simulation.workload.draw import FOCUS, calm_plan_of, plan_of
 from dfs.simulation.workload.plan import Plan, Result
 from dfs.simulation.workload.workload import run_plan
 
-Say = Callable[[str], None]
+type Say = Callable[[str], None]
 
 NO_FAULT = "none"
 HUNTS: dict[str, Callable[[int, frozenset[int] | None, Say | None, bool], Result]] = {

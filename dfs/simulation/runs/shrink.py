@@ -9,8 +9,6 @@ What is left out does change what happens afterwards, so a smaller run may fail 
 where one of its violations is of the same kind: the same sentence but for numbers, names and quotations.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 

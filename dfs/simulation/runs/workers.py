@@ -6,8 +6,6 @@ a pipe and answers with its results.  Runs ahead of the one that is waited for a
 memory.  When the iteration ends early, by an interrupt too, the workers are ended: they hold nothing worth saving.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -40,8 +40,6 @@
     clients.py         clients, and strangers who pretend to be some (S40 to S48)
 """
 
-from __future__ import annotations
-
 from dfs.simulation.scenarios import (
     claims,
     clients,

@@ -1,7 +1,5 @@
 """Scenarios that try Health's claims about fault tolerance in lasting states, each in a clone of the cluster (S57)."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.disk.failed_sync import STEM

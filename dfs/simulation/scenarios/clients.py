@@ -2,8 +2,6 @@
 (S40 to S48).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 

@@ -3,8 +3,6 @@
 Several scenarios append, since an append that took effect twice shows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Scenarios of writers that erasure-code their chunks themselves (S68)."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable
 from functools import partial

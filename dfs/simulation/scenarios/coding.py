@@ -1,7 +1,5 @@
 """Scenarios of erasure coding: conversions, reads, repair and rebuilds (S60 to S64)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from weakref import WeakKeyDictionary

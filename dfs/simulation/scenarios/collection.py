@@ -2,8 +2,6 @@
 S19).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """Scenarios of metadata servers that die, are cut off or lose power, and of clocks that step and drift (S24 to S35)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

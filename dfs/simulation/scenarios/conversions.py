@@ -2,8 +2,6 @@
 shared bytes (S63 to S67).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -221,7 +219,7 @@ async def lowered_beside_a_copy(env: Environment) -> None:
 
 # ---- a kill at each step
 
-Victims = Callable[[Environment], list[SimulatedNode]]
+type Victims = Callable[[Environment], list[SimulatedNode]]
 
 
 def the_leader(env: Environment) -> list[SimulatedNode]:

@@ -2,8 +2,6 @@
 S09, S10, S11, S30).
 """
 
-from __future__ import annotations
-
 from dfs.client.errors import DFSError, FileExists
 from dfs.client.many_files.many import Ended, Pair
 from dfs.protocol.values import NodeState

@@ -1,7 +1,5 @@
 """Tables of a metadata server that are damaged, hang, or are merely slow (S80 to S82)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Disks that fail as a whole under a running server, and disks that only seem to (S49, S50, S51)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -29,7 +27,7 @@ DEFAULTS = evolve(
 """The times of production."""
 RESTING = evolve(DEFAULTS, probe_interval=43_200.0)
 
-Accident = Callable[[SimulatedDisk], None]
+type Accident = Callable[[SimulatedDisk], None]
 
 
 def _unmount(disk: SimulatedDisk) -> None:

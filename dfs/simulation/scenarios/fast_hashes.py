@@ -1,8 +1,6 @@
 """Scenarios of the fast hashes of shards, alone or beside a SHA-256 (S60).  The invariants compare each with its
 shard."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

@@ -3,8 +3,6 @@
 These clusters run without `dfs serve`.  Its own forks are in dfs.simulation.serve.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import partial
 
@@ -25,7 +23,7 @@ from dfs.simulation.scenarios.rebuilding import check_no_fork, rebuilt
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
 from dfs.simulation.world.disk import SimulatedDisk
 
-Image = dict[str, SimulatedDisk]
+type Image = dict[str, SimulatedDisk]
 
 
 async def store_across_a_snapshot(env: Environment, scheme: str) -> Image:

@@ -3,8 +3,6 @@
 The marks are the real ones.  Most of each disk belongs to another program from the start, so that a few MiB fill it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import partial
 from itertools import count

@@ -3,8 +3,6 @@
 The cluster has the shape of three machines of `dfs serve`.  Servers and clients have the times of production.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Scenarios of mistakes and ransomware: undo, snapshots, versions and locks through the client (S34, S52 to S55)."""
 
-from __future__ import annotations
-
 from dfs.client import Client, Lock, LockMode, Properties, Retention, Schedule, Source
 from dfs.client.admin.check import Damage, Finding
 from dfs.client.admin.whatif import WhatIf

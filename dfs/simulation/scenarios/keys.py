@@ -1,7 +1,5 @@
 """Tickets and grants expire, keys are revoked, and the cluster's key is rotated (S43)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Uploads when all disks but one are dead (S58).  The metadata lies elsewhere, and goes on."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import evolve

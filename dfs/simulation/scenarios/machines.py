@@ -1,7 +1,5 @@
 """Erasure coding on machines with several disks (S60, S62)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from functools import partial

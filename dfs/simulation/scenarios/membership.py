@@ -1,7 +1,5 @@
 """Metadata servers join, leave and are replaced (S24 to S32; R51 to R58)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Appends merge the small pieces of their file, and nobody notices (S59)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import partial
 

@@ -1,8 +1,6 @@
 """Operations whose answers are lost, metadata servers that were away, large files, states that
 differ (S26, S27, S32, S37, S38)."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import AsyncIterator
 from functools import partial

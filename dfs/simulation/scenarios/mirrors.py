@@ -1,7 +1,5 @@
 """Scenarios of a mirror's source cluster: the mirror's snapshots, its user, its lag and its alarms (S56)."""
 
-from __future__ import annotations
-
 from dfs.client import Client
 from dfs.client.errors import BadRequest, FileExists, Locked, PermissionDenied, PreconditionFailed
 from dfs.protocol.messages import MirrorReport, MirrorStep, Moment, PastUsage

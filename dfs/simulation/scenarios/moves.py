@@ -1,7 +1,5 @@
 """Moves of replicas: surplus, drains, maintenance, racks, balance (S03, S04, S16, S17, S18, S20)."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.placement.racks import closeness

@@ -1,7 +1,5 @@
 """Links that are slow, far or silent, or that lose large packets (S22, S23).  Times are virtual."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterable
 from itertools import product
 

@@ -1,8 +1,6 @@
 """Full disks, slow and unreachable servers, snapshots all the time, strangers, odd names (S13, S14, S22, S23, S33, S43,
 S44)."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol

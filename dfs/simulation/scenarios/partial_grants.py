@@ -1,7 +1,5 @@
 """A read grant opens only bytes that its holder may read by some name (S43, doc/adr/partial-grants.md)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from itertools import combinations

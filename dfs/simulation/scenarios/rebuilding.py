@@ -1,7 +1,5 @@
 """All metadata is lost for good, and is rebuilt from the chunk servers (S16, S28)."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 from functools import partial

@@ -2,8 +2,6 @@
 S21).
 """
 
-from __future__ import annotations
-
 from dfs.client.errors import DFSError
 from dfs.disk.errors import DiskFull
 from dfs.metaserver.tables import queries

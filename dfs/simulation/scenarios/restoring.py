@@ -1,7 +1,5 @@
 """The metadata is backed up onto the chunk servers, lost altogether, and restored (S16, S28)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import partial
 

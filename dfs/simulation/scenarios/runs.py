@@ -1,7 +1,5 @@
 """Small copies and shards are healed and moved in runs, whatever happens to a run on its way (S07, S12, S18)."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred, gatherResults
 
 from dfs.protocol.messages import NodeChange

@@ -6,8 +6,6 @@ was stored must be readable byte for byte.  The same scenario runs as a test and
 seed.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine

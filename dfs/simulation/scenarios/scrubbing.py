@@ -1,7 +1,5 @@
 """Scenarios of scrubbing: bit rot that no reader meets is found and repaired (S11)."""
 
-from __future__ import annotations
-
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.errors import DiskError

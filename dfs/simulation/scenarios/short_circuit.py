@@ -1,7 +1,5 @@
 """A client on the machine of its servers uses shared memory and their files, and sockets after any trouble (S83)."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Small files under reserved ids (S15, S16, S26).  Several append, since an append that took effect twice shows."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred, gatherResults
 
 from dfs.client.api import Client

@@ -1,7 +1,5 @@
 """Servers of several releases in one cluster (S39)."""
 
-from __future__ import annotations
-
 from dfs.protocol.values import NodeState
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.cluster.inspection import spoken_versions

@@ -2,8 +2,6 @@
 members move.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from dfs.chunkserver.server import ChunkServer

@@ -1,7 +1,5 @@
 """The changes that clients made under simulated `dfs serve`, and whether a served state shows them."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 

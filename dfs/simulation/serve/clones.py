@@ -2,8 +2,6 @@
 clone" it takes the one that works on several machines.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -2,8 +2,6 @@
 results the seeds reach.
 """
 
-from __future__ import annotations
-
 import enum
 import sys
 from collections import Counter

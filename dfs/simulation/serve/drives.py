@@ -1,7 +1,5 @@
 """Simulated drives, and the operating system as `dfs serve` sees it."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Iterable
 from functools import partial

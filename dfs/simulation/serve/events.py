@@ -4,8 +4,6 @@ and does nothing if it finds none.
 An event that takes pieces or entries away does so in a block of :meth:`dfs.simulation.serve.ledger.Ledger.event`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dfs.disk.watermarks import watermarks_of
@@ -31,7 +29,7 @@ HEALING = 60.0  # seconds in which lost tables must be back
 FLAPS = 5  # how often a drive with a loose cable fails in a row
 YEAR = 365 * 86_400.0
 
-Event = Callable[[Owner, ServedMachine, Dice], Awaitable[None]]
+type Event = Callable[[Owner, ServedMachine, Dice], Awaitable[None]]
 
 
 def _mounted(machine: ServedMachine) -> list[str]:

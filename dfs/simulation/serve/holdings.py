@@ -2,8 +2,6 @@
 counted or fails.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -28,7 +26,7 @@ from dfs.simulation.serve.drives import ROOT, Drive
 from dfs.simulation.world.folders import Folder
 from dfs.simulation.world.inode import Inode
 
-Piece = tuple[int, int]
+type Piece = tuple[int, int]
 """A file's id, and the index of a chunk or of a shard."""
 
 RECOVERY_DRAFT = f"{METADATA}.restoring"

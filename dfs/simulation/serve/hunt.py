@@ -1,8 +1,6 @@
 """One seed of ``dfs sim --focus serve``: random events happen, then all faults end, and the cluster must recover
 fully."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Collection

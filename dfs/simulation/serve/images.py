@@ -1,7 +1,5 @@
 """Events that bring an older state back: drives are copied, rolled back to an image, and served by another machine."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from dfs.simulation.serve.drives import Drive

@@ -4,8 +4,6 @@ The ledger notices only when the last piece of a chunk goes.  A replica that is 
 redundancy than status shows, and nothing repairs that until the scrub gets there.
 """
 
-from __future__ import annotations
-
 from dfs.chunkserver.server import ChunkServer
 from dfs.simulation.serve.holdings import DriveReader, Piece
 from dfs.simulation.serve.owner import Owner

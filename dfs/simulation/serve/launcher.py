@@ -1,7 +1,5 @@
 """Runs the servers of a simulated `dfs serve`, each as a host of its own whose disk is its drive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 

@@ -14,8 +14,6 @@ The product itself may let three things go:
   the served state shows.  A file that a recovery has added is served under another entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import product
@@ -37,7 +35,7 @@ from dfs.simulation.serve.holdings import (
 )
 from dfs.simulation.world.host import World
 
-Found = Mapping[str, bytes | Exception]
+type Found = Mapping[str, bytes | Exception]
 """Every listed name, with what reading it gave."""
 
 

@@ -1,7 +1,5 @@
 """A simulated machine that runs `dfs serve`."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 

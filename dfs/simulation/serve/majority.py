@@ -2,8 +2,6 @@
 must refuse, because a recovery may lose the latest changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from attrs import frozen

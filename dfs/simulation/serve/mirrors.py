@@ -2,8 +2,6 @@
 it over from a dead one (doc/adr/mirror.md).
 """
 
-from __future__ import annotations
-
 from dfs.client.backup.mirrors import Target
 from dfs.metaserver.leader.mirror_machines import TAKEOVER_AFTER
 from dfs.simulation.serve.launcher import DEAD_AFTER

@@ -7,8 +7,6 @@ An *ordinary* seed has only what the first row of the table in doc/consistency.m
 but nothing is put back, cloned or recovered.  Most of them begin as owners do, with one machine of three to six disks.
 """
 
-from __future__ import annotations
-
 from attrs import evolve, frozen
 
 from dfs.simulation.serve import ageing, events, images, reboots, slowness, unequal, vpn

@@ -1,7 +1,5 @@
 """The simulated owner of machines that run `dfs serve`, who types commands, reads status, and moves drives."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress

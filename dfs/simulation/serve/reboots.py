@@ -2,8 +2,6 @@
 once, make no copy of what it holds, and report no problem.
 """
 
-from __future__ import annotations
-
 from dfs.serve.launching import EXIT_TIMEOUT
 from dfs.simulation.serve.events import sound_health
 from dfs.simulation.serve.launcher import DEAD_AFTER, MACHINE_WAIT

@@ -3,8 +3,6 @@
 The pieces and the free space are read from the drives, so the check does not trust the leader's estimates.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 
@@ -24,7 +22,7 @@ HEALING_LAG = 1.0
 
 HEALING_TIMEOUT = 60.0
 
-Pieces = Mapping[Drive, set[Piece]]
+type Pieces = Mapping[Drive, set[Piece]]
 
 
 def pieces_by_drive(owner: Owner) -> Pieces:

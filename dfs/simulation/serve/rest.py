@@ -2,8 +2,6 @@
 rest, with nothing left to do.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from collections.abc import Awaitable, Callable
@@ -39,7 +37,7 @@ REPORTS = frozenset((ProblemKind.METADATA_SET_ASIDE, ProblemKind.UNKNOWN_REPLICA
 LOSSES = frozenset((ProblemKind.UNREADABLE, ProblemKind.HEALING, ProblemKind.CONVERSION))
 """What follows if an older state names files whose bytes are gone.  The ledger says which may be."""
 
-Work = Callable[[ServedMachine], Awaitable[None]]
+type Work = Callable[[ServedMachine], Awaitable[None]]
 
 
 class Unrest(enum.Enum):

@@ -4,8 +4,6 @@ They ask the leader as the real ones do, but copy nothing: the simulator has no 
 the real rounds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import define, evolve

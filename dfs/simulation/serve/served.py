@@ -19,8 +19,6 @@ Nor does a machine go round in circles: between two events it changes its branch
 Only one process ever leads in a run.  Every comparison of two lineages relies on that.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from itertools import permutations

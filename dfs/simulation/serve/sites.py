@@ -1,7 +1,5 @@
 """Checks that a cluster at rest is spread over its sites, and that status promises only what the drives bear out."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from dfs.health import SiteSurvival

@@ -1,7 +1,5 @@
 """The event of a drive that becomes slow, and the check that it slows nobody (doc/adr/slow-disks.md)."""
 
-from __future__ import annotations
-
 from dfs.health import Health
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.events import has_hidden_trouble, sound_health

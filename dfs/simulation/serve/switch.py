@@ -1,7 +1,5 @@
 """The links between simulated machines."""
 
-from __future__ import annotations
-
 from itertools import product
 
 from dfs.simulation.world.host import World

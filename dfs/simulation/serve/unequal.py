@@ -2,8 +2,6 @@
 witness.
 """
 
-from __future__ import annotations
-
 from dfs.disk.watermarks import watermarks_of
 from dfs.health.capacity import small_machines
 from dfs.protocol.redundancy import NO_LESS

@@ -1,7 +1,5 @@
 """The event of a VPN that goes down on one machine, and the check that this machine does without it."""
 
-from __future__ import annotations
-
 from dfs.protocol.messages import OutageCause, ProblemKind
 from dfs.simulation.serve.events import has_hidden_trouble, sound_health
 from dfs.simulation.serve.launcher import DEAD_AFTER

@@ -1,7 +1,5 @@
 """Draws small values for some thresholds from a seed, and puts them in force while a run lasts."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

@@ -11,8 +11,6 @@ Three kinds of constant have no rows:
 - Bounds on the memory of transfers in progress.  Load reaches them, and the tests of hostile bytes make that load.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 

@@ -2,8 +2,6 @@
 delete and restore, with and without conditions. :mod:`dfs.simulation.history.versions` checks the answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from itertools import count, pairwise
@@ -30,7 +28,7 @@ LONGEST_SOURCE = 100_000
 REMEMBERED = 200  # versions
 REFUSALS = (FileExists, FileNotFound, PreconditionFailed)
 
-Act = Callable[[Client, Dice, str], Coroutine[Any, Any, None]]
+type Act = Callable[[Client, Dice, str], Coroutine[Any, Any, None]]
 
 
 class Work(Protocol):

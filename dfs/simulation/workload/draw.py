@@ -5,8 +5,6 @@ leader that is killed every second never compacts its log.  So each seed draws a
 ISSTA 2012), and limits so small that what is rare in production happens all the time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

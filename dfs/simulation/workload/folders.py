@@ -2,8 +2,6 @@
 :mod:`dfs.simulation.history.folders` models the right answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Any

@@ -4,8 +4,6 @@ Each client notes what a moment showed.  That must be what the present showed th
 byte, for as long as the moment is exact or has a snapshot.  At the end all history is dropped, and nothing may be left.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
@@ -22,7 +20,7 @@ PLAIN, VERSIONED, LOCKED = FOLDERS = [f"{CHANGING}-{kind}/" for kind in ("past",
 NAMES = ["a", "b", "sub/c"]
 REMEMBERED = 200  # moments
 
-Tree = dict[str, tuple[int, int, Properties | None]]
+type Tree = dict[str, tuple[int, int, Properties | None]]
 """By name: the id that the bytes were stored under, the time of the last change, and the properties."""
 
 

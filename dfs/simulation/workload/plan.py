@@ -1,7 +1,5 @@
 """The plan of a simulated run, and its result."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """An operator who changes the cluster's redundancy again and again while files are stored and things fail."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.client.errors import DFSError

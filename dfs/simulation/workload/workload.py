@@ -6,8 +6,6 @@ faults end, and so do the clients.  Within SETTLE virtual seconds the cluster mu
 each must have an explanation (:mod:`dfs.simulation.history.files`).
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections import ChainMap, Counter

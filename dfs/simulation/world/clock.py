@@ -19,8 +19,6 @@ Invariants:
 What a call raises is logged as by a real reactor, and the clock goes on.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
@@ -38,7 +36,7 @@ FEW = 512
 """A heap below this length is not worth a rebuild."""
 
 
-Entry = tuple[float, int, "Owner", Callable[..., Any] | None, Any]
+type Entry = tuple[float, int, "Owner", Callable[..., Any] | None, Any]
 """Time, sequence number, owner; then a function and its arguments, or None and the ScheduledCall that has them."""
 
 

@@ -1,8 +1,6 @@
 """Seeded random choices that are the same on every machine, because they use only ``random()`` and
 ``getrandbits()``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from random import Random
 

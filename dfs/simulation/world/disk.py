@@ -13,8 +13,6 @@ It provides :class:`dfs.disk.interfaces.IDisk` and runs the servers' code unmodi
 Every operation of disk and files counts, reading ones too.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable, Sequence

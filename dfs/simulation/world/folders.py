@@ -6,8 +6,6 @@ the folder together with the earlier ones that they build on.  At a crash any
 subset of the rest happens, in order: file systems promise no more.
 """
 
-from __future__ import annotations
-
 import errno
 import posixpath
 import random

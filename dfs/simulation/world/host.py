@@ -11,8 +11,6 @@ gives the same trace whatever PYTHONHASHSEED.  The trace is a running SHA-256 wi
 a text: ``diff`` shows where two runs part.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from random import Random

@@ -9,8 +9,6 @@ After a failed sync the changes so far are *lost*: later syncs make later change
 durable, never these (S31; Rebello et al., ATC 2020), though they are read until the crash.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Hosts that are the processes of one machine: they share memory, and can read each other's files."""
 
-from __future__ import annotations
-
 import errno
 import mmap
 from contextlib import closing

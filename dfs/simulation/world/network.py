@@ -18,8 +18,6 @@ A killed process is different: its kernel lives on, closes the connections at
 once and refuses new ones.
 """
 
-from __future__ import annotations
-
 import errno
 import random
 from collections.abc import Callable

@@ -8,8 +8,6 @@ When the host goes down ``running`` turns False for good and nothing scheduled h
 a restarted host has a new reactor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

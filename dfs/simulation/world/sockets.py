@@ -12,22 +12,18 @@ Invariant: ``unread`` of one end is the bytes of its in flight plus those in its
 queue that it does not know to be read; it never exceeds the network's ``window``.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket
 from collections import deque
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dfs.runtime.tcp import LAYOUT, TCP_INFO, TcpInfo
+lazy from dfs.simulation.world.network import SimulatedNetwork
+lazy from dfs.simulation.world.reactor import SimulatedReactor
 
-if TYPE_CHECKING:
-    from dfs.simulation.world.network import SimulatedNetwork
-    from dfs.simulation.world.reactor import SimulatedReactor
-
-Endpoint = tuple[str, int]
+type Endpoint = tuple[str, int]
 """An IP literal and a port, as the socket module writes them."""
 
 

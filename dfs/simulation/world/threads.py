@@ -10,8 +10,6 @@ What was asked of a host that went down is neither run nor answered.  SimulatedC
 raised by a call takes the host down in the middle of it.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable
@@ -31,7 +29,7 @@ POOL_THREADS = 8
 SWITCH = 0.00005
 """Seconds at most until a thread gets its turn, and until its result gets the reactor's."""
 
-_Call = tuple[Callable[..., Any], tuple[Any, ...], "Deferred[Any]"]
+type _Call = tuple[Callable[..., Any], tuple[Any, ...], "Deferred[Any]"]
 
 
 @implementer(ISerialExecutor)

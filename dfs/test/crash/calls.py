@@ -4,8 +4,6 @@ Paths are relative to the folder under trial, whose own name is "".  A file is k
 the recording, since it keeps its bytes when it is renamed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """A chunk server's folder under trial: format, puts, deletes, files set aside (S05, S09, S10)."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from random import Random

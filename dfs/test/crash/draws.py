@@ -5,8 +5,6 @@ names and files are drawn apart.  Of a file, each block of SECTOR or PAGE bytes,
 since the last sync left it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from random import Random
 

@@ -6,8 +6,6 @@ A store that fails ends it with status 3 and a sentence.  Each mark is one write
 has its place among the calls.  ``leave`` ends the process without closing the store.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from random import Random

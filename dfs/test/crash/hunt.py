@@ -1,7 +1,5 @@
 """Recordings upon recordings, each begun in a crash state of the one before, and every state judged."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -5,8 +5,6 @@ store (see ``driver``): it may go on where its store may, or end with a sentence
 kernel shows it, and, from the calls that were recorded meanwhile, what a power cut right after would leave.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from itertools import islice

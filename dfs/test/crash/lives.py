@@ -1,7 +1,5 @@
 """A process's life with a store, and the judgement of the folder that it left."""
 
-from __future__ import annotations
-
 import shutil
 from random import Random
 

@@ -1,7 +1,5 @@
 """A chunk server's segments under trial: groups of small puts, removals, compaction, restarts (S05, S09, S15, S17)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import combinations
 from random import Random

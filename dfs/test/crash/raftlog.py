@@ -1,7 +1,5 @@
 """The Raft log under trial: votes, appends, overwrites, rotation, compaction, resets (R01, R26, R28, R29, R37)."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager

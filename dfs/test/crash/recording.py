@@ -1,7 +1,5 @@
 """A disk that records what it is asked, passes it on to the kernel, and can end the process at any call."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from typing import NoReturn

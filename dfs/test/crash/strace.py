@@ -5,8 +5,6 @@ unescaped.  A call without a result (the process was killed in it) was not carri
 refused; that nothing was overlooked is shown by comparing the calls, carried out on the model, with the real folder.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -3,8 +3,6 @@
 What it holds is told as a string of one line without tabs: equal strings, equal content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from random import Random

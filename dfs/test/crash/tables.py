@@ -4,8 +4,6 @@ What a store holds is the count of batches in it; that it holds just those is co
 keys of its own, rewrites others, deletes some, and carries the counter, as a node's batches carry its applied index.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,6 +18,7 @@ from dfs.kv.errors import StoreError
 from dfs.kv.folder import StoreFolder
 from dfs.kv.interfaces import Batch, IKeyValueStore, scan_all
 from dfs.test.crash.subjects import Mark, Opened, Refused, Wrong
+lazy from dfs.kv import berkeley, sqlite_store
 
 COUNTER = b"counter"
 KEYS = 24
@@ -120,13 +119,9 @@ class Tables:
     def small(self) -> Iterator[None]:
         changes = [(batch_file, "COMPACT_AT", 1500), (batch_file, "REWRITE_PIECE", 900)]
         if self.engine == "berkeleydb":
-            from dfs.kv import berkeley
-
             changes += [(berkeley, "LOG_FILE", 80 << 10), (berkeley, "LOG_BUFFER", 16 << 10)]
             changes += [(berkeley, "CHECKPOINT_EVERY", 12 << 10)]
         if self.engine == "sqlite":
-            from dfs.kv import sqlite_store
-
             changes += [(sqlite_store, "COMMIT_EVERY", 14 << 10)]
         former = [(module, name, getattr(module, name)) for module, name, _ in changes]
         try:

@@ -1,7 +1,5 @@
 """A few faults of the kernel in real processes; ``make test-long`` puts one in the place of every call."""
 
-from __future__ import annotations
-
 import shutil
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase

@@ -1,7 +1,5 @@
 """A fixed sample of the crash states of each store; ``make test-long`` tries ten thousand."""
 
-from __future__ import annotations
-
 import shutil
 from itertools import islice
 from random import Random

@@ -1,7 +1,5 @@
 """strace's lines become the calls that they tell of."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -1,7 +1,5 @@
 """The model of a power cut: what may be left, and what may not."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from random import Random

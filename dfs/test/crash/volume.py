@@ -12,8 +12,6 @@ Files are inodes: a name that is durable leads to whatever is durable of the fil
 are not modelled, and refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import define, field, frozen

@@ -6,8 +6,6 @@ start a cluster takes seconds, so each test does on one cluster all that can be
 done there one after the other.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """`dfs serve` on real processes, driven as a user would: by the command, by signals, and by an S3 client."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess
@@ -9,6 +7,8 @@ import threading
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 from typing import Any
+
+lazy from botocore.exceptions import BotoCoreError, ClientError
 
 from dfs.test.functional.cluster import RealClusterCase
 from dfs.test.harness import ServeCluster
@@ -67,8 +67,6 @@ class Traffic:
         self._thread.start()
 
     def _run(self) -> None:
-        from botocore.exceptions import BotoCoreError, ClientError
-
         draw = random.Random(1)
         while not self._stopping.wait(self._pause):
             name = f"object-{len(self.stored)}-{self.refused}"

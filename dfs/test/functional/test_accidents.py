@@ -1,7 +1,5 @@
 """What happens to people who run a cluster: a disk is not mounted, a folder is copied, everything was stopped."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -1,7 +1,5 @@
 """The audit log of a `dfs serve` that is killed, loses disks and has full ones, against what its client was told."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """`dfs cluster up`, on real processes."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Real processes are killed, stopped and restarted under real uploads."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from random import Random

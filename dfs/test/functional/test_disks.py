@@ -1,7 +1,5 @@
 """Disks that are full or cannot be written, under real processes."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`dfs serve` and the daemons on a real mergerfs pool, which does not sync folders."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Folders from the command and from Python, on real processes."""
 
-from __future__ import annotations
-
 import json
 
 from dfs.test.functional.cluster import RealClusterCase

@@ -1,7 +1,5 @@
 """Programs open ``dfs://`` by fsspec."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Files go in and come out of a real cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

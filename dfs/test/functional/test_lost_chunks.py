@@ -1,7 +1,5 @@
 """Every recorded copy of a chunk is lost, on real processes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """dfs with the lowest version of each dependency that pyproject.toml allows.  tools/extras.py installs those."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dfs.test.functional.served import ServeCase

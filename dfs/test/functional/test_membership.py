@@ -1,7 +1,5 @@
 """The metadata cluster of real processes grows, shrinks and replaces a member, under uploads."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from random import Random

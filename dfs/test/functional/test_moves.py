@@ -1,7 +1,5 @@
 """Real chunk servers are drained, announced as away, killed, trimmed and removed."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Any

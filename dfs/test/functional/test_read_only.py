@@ -1,7 +1,5 @@
 """`dfs serve --read-only` on real processes."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

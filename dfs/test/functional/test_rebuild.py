@@ -1,7 +1,5 @@
 """All metadata of real processes is killed and its folders deleted; the script of doc/by-hand.md restores it."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import signal

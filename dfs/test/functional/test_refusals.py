@@ -1,7 +1,5 @@
 """What must not start does not, and says why in one sentence."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

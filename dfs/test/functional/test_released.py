@@ -1,7 +1,5 @@
 """What 0.1.0 and 0.2.0 stored is opened by this version."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

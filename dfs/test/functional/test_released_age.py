@@ -1,7 +1,5 @@
 """A cluster that has grown old under 0.6.0 becomes healthy by the upgrade alone."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,8 +1,6 @@
 """The disks of a `dfs serve` of 0.3.0 and later open with all that they held.  Only the programs of the
 previous release work with them."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Commands that are killed or interrupted in the middle."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

@@ -1,7 +1,5 @@
 """The scripts of doc/by-hand.md are carried out as they are written."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

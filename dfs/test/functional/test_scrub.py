@@ -1,7 +1,5 @@
 """Rot on a real disk is found by the scrub, named, and replaced."""
 
-from __future__ import annotations
-
 import json
 import os
 from typing import Any

@@ -1,7 +1,5 @@
 """Small files in segments, on real disks, in processes that are killed."""
 
-from __future__ import annotations
-
 import os
 from random import Random
 

@@ -1,7 +1,5 @@
 """A new cluster as its maker, a stranger and a reader meet it."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

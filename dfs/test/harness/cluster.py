@@ -1,7 +1,5 @@
 """A real cluster in a folder, driven as a user would: by the `dfs` command and by signals."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -5,8 +5,6 @@ hundredths, and the tests run thousands.  A fork is a process as any other, with
 folder, streams, signals, reactor and exit code.  The tests that type the guides start real interpreters.
 """
 
-from __future__ import annotations
-
 import atexit
 import ctypes
 import gc

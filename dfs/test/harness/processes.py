@@ -1,7 +1,5 @@
 """A running program with its children, and how to wait for one."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -4,8 +4,6 @@ Only names, ports and paths are replaced.  What is added keeps each proxy in its
 with no admin endpoint, automatic HTTPS, update check or telemetry.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ The page's lines for the system are not run: no package is installed, and no acc
 the account ``drive``, ``nobody`` for ``anna``, and this module for systemd.
 """
 
-from __future__ import annotations
-
 import getpass
 import os
 import re

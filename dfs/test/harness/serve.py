@@ -1,7 +1,5 @@
 """Machines of `dfs serve`, on loopback or behind a command that enters a network namespace."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
@@ -9,6 +7,9 @@ from collections.abc import Sequence
 from functools import cached_property
 from random import Random
 from typing import Any, cast
+
+lazy import boto3
+lazy from botocore.config import Config
 
 from dfs.test.harness.cluster import Cluster
 from dfs.test.harness.processes import Process, is_running, require
@@ -114,9 +115,6 @@ class ServeCluster(Cluster):
 
     def s3(self, url: str, keys: dict[str, str] | None = None, send_timeout: float = 2, **options: Any) -> Any:
         """:param send_timeout: botocore uses it for connecting and for each send."""
-        import boto3
-        from botocore.config import Config
-
         keys = keys or self.document("login", "--s3", data=b"")
         return boto3.session.Session().client(
             "s3",

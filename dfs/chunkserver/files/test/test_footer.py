@@ -1,7 +1,5 @@
 """The footer of a chunk file."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from crc32c import crc32c
 from hypothesis import strategies as some

@@ -1,7 +1,5 @@
 """Whose folder it is."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """What lies in a folder, told to people who look for it."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.chunkserver.errors import RefusedStart

@@ -1,7 +1,5 @@
 """The numbers of adds and removes, which never go back."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.files.numbers import (

@@ -1,7 +1,5 @@
 """The bytes of segments and records."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from crc32c import crc32c
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Summaries of segments: true, or not believed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """The table of segments is a map, and knows which of them are worth compacting."""
 
-from __future__ import annotations
-
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase

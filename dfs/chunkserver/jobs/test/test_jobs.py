@@ -1,7 +1,5 @@
 """The table of jobs, and the estimate of cluster time that their grants are judged by."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """What a chunk server does for a rebuild."""
 
-from __future__ import annotations
-
 from attrs import asdict
 from twisted.trial.unittest import SynchronousTestCase
 

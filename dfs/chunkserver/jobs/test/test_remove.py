@@ -1,7 +1,5 @@
 """Orders that take a replica away, or bring it back, and the word of a target that its copy is on disk."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Commits that leave together."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """Reports to metadata: what goes on beside what."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

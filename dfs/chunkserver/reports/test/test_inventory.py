@@ -1,7 +1,5 @@
 """Inventories by digest: the index's ranges, and what travels."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from random import Random
 from typing import Any

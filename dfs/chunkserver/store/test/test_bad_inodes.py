@@ -1,7 +1,5 @@
 """Files whose inode or blocks the file system itself finds damaged: it has errors of its own for them."""
 
-from __future__ import annotations
-
 import errno
 
 from attrs import evolve

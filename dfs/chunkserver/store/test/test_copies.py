@@ -1,7 +1,5 @@
 """One of two copies of a replica goes only if the other is proven to have its bytes (S17)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

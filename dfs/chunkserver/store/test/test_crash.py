@@ -1,7 +1,5 @@
 """Power cuts at every single operation of the disk: a chunk is whole or absent, never half."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable
 from random import Random

@@ -1,7 +1,5 @@
 """Replicas that the disk does not read, that rot, or whose files vanish."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 

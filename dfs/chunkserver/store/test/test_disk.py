@@ -1,7 +1,5 @@
 """A disk that takes no writes any more: mounted read-only, taken away, or after a failed sync."""
 
-from __future__ import annotations
-
 import errno
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """When a folder saves the position that a leader has told it (S85)."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.store.fork_evidence import COMMIT_SECONDS, SAVE_INTERVAL, read_positions

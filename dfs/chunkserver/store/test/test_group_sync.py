@@ -1,7 +1,5 @@
 """Batches of small replicas that wait for the disk, and for one another."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.store import group_sync

@@ -1,7 +1,5 @@
 """Reads that say beforehand what they will read."""
 
-from __future__ import annotations
-
 import hashlib
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """The space of a removed record comes back at once, or counts as free until compaction needs it."""
 
-from __future__ import annotations
-
 import errno
 from itertools import count
 from random import Random

@@ -1,7 +1,5 @@
 """The packed index of replicas."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """Who may work on which generation of a chunk."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 

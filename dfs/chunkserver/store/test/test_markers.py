@@ -1,7 +1,5 @@
 """A large store starts from its saved index and its markers alone, and finds what a look at everything would find."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """Numbers that are reserved on disk while others wait for them."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Small replicas in segments: stored, read, taken away, found again."""
 
-from __future__ import annotations
-
 import errno
 
 from attrs import evolve

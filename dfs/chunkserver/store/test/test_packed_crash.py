@@ -1,7 +1,5 @@
 """Power cuts, torn writes and rot in segments: each replica is whole or absent, and none hides another."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Coroutine
 from random import Random
@@ -28,7 +26,7 @@ from dfs.test.marks import slow
 MAX_OPERATIONS = 60
 """More operations than any of the steps here has."""
 
-Step = Callable[[ChunkStore], Coroutine[Any, Any, object]]
+type Step = Callable[[ChunkStore], Coroutine[Any, Any, object]]
 
 
 async def put_one(store: ChunkStore) -> object:

@@ -1,7 +1,5 @@
 """Small replicas in segments that rot, cannot be read, or were taken away."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.internet.defer import Deferred
 

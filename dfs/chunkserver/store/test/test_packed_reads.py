@@ -1,7 +1,5 @@
 """Small replicas read together: what one of them lacks costs no other, and is not passed over."""
 
-from __future__ import annotations
-
 import errno
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """A start believes the saved index only while it is true."""
 
-from __future__ import annotations
-
 import struct
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """What the store trusts at its start and when it reads: folders, footers and bytes that are not as they should be."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The counts of a disk's errors and damaged replicas."""
 
-from __future__ import annotations
-
 import errno
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """The store of replicas, on the real disk and on one that fails on order."""
 
-from __future__ import annotations
-
 import errno
 
 from twisted.internet.defer import Deferred

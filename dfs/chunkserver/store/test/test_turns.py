@@ -1,7 +1,5 @@
 """Jobs read long runs, and hold up neither clients nor one another."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import groupby
 

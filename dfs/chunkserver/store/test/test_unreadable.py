@@ -1,7 +1,5 @@
 """What a disk does not read for a while and reads again is served again, without a new start (S11, S23)."""
 
-from __future__ import annotations
-
 import errno
 
 from twisted.internet.defer import Deferred

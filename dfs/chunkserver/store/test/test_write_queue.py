@@ -1,7 +1,5 @@
 """Replicas take turns at their disk and share their syncs, and are durable all the same before anybody hears of it."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 from itertools import count, groupby

@@ -1,7 +1,5 @@
 """Readers that take a byte now and then, many readers of one address, and disks that do not answer."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """Cut-through puts: what is forwarded, who sets the pace, who is waited for."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

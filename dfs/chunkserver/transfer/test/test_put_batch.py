@@ -1,7 +1,5 @@
 """Batches of small chunks: what is durable before what is told, and that each part is judged alone."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """The tree of targets and the count of who has the chunk."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.transfer.targets import Quorum, check_tree, child_quorum, subtrees

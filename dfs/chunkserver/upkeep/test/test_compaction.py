@@ -1,7 +1,5 @@
 """Space of removed records given back, and nothing else lost on the way."""
 
-from __future__ import annotations
-
 from random import Random
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """A folder in which an earlier release has erased replicas and left them in the index."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 from math import inf

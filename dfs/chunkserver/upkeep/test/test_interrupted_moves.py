@@ -1,7 +1,5 @@
 """A compaction that is slow at any step, while the index is saved and the power fails, loses nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from random import Random

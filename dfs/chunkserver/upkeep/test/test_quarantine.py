@@ -1,7 +1,5 @@
 """The quarantine: names, ages, verdicts, and replicas that are served again."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """The scrub: its order and pace, its file, and what it finds."""
 
-from __future__ import annotations
-
 import os
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """What the Tab key offers."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

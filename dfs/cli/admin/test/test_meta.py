@@ -1,7 +1,5 @@
 """`dfs meta` in a simulated cluster: what it says, to people and to scripts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """What Prometheus is told, read back by Prometheus's own parser."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

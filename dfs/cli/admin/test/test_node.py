@@ -1,7 +1,5 @@
 """`dfs node`, `dfs rebalance`, `dfs events`: words and what is shown."""
 
-from __future__ import annotations
-
 from contextlib import redirect_stdout
 from io import StringIO
 from typing import cast

@@ -1,7 +1,5 @@
 """`dfs rebuild`: what it says, to people and to scripts."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.admin.rebuild import chunk_addresses, closing, document, lines, summary

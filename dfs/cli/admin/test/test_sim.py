@@ -1,7 +1,5 @@
 """`dfs sim`: what is refused, what is printed, how it ends."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Who is asked for `dfs status`, in a simulated cluster."""
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -1,7 +1,5 @@
 """`dfs store replicas` on a real folder."""
 
-from __future__ import annotations
-
 import json
 import os
 from typing import Any

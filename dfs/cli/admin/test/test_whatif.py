@@ -1,7 +1,5 @@
 """`dfs whatif`: whom a question is about."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Whole folders: what is found in them, what is told of each file, which code it ends with."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

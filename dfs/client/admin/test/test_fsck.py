@@ -1,7 +1,5 @@
 """fsck: what is wrong with files, and nothing that is not."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

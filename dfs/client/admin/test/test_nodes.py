@@ -1,7 +1,5 @@
 """What operators ask for, page after page."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

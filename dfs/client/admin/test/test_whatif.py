@@ -1,7 +1,5 @@
 """whatif: the losses of a loss is what a walk over every chunk by hand gives."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import combinations
 

@@ -5,8 +5,6 @@ directory stays with its file system.  So every path of a store begins with ``/p
 `umount` says that the disk is busy.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import posixpath

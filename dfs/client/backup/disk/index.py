@@ -7,8 +7,6 @@ A line is the CRC-32 of its text in hexadecimal, a space, and a JSON object.  A 
 and costs no other line.  Everything here blocks, and raises DiskError.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

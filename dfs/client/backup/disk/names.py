@@ -6,8 +6,6 @@ A name lies there as it is, unless the file system cannot hold it, or another en
     10:30.log   is stored on exFAT as   10_30~5c1d0e8f3a9b7246.log
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import unicodedata

@@ -4,8 +4,6 @@ The whole store is one bucket.  A change is only staged here, and service.py has
 and raises DFSError or DiskError.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode
 from collections.abc import Callable, Iterator, Mapping
@@ -32,7 +30,7 @@ KEPT_HEADERS = (f"{META}dfs", "content-type")
 
 DAMAGED = "to copy the file again, run `dfs mirror check NAME --repair`. To restore an earlier version, add --at"
 
-Answer = dict[str, Any]
+type Answer = dict[str, Any]
 
 
 class Session(NamedTuple):

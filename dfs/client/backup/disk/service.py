@@ -7,8 +7,6 @@ The past expires only when the directory is written to.  A mirror reads first wh
 mirror stays as it is.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress

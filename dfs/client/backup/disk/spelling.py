@@ -4,8 +4,6 @@ dfs 0.7.0 wrote them in the encoding of its locale.  So a name that is no UTF-8 
 that spelling for as long as it lies there.  Everything here blocks, and raises DiskError.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import suppress

@@ -23,8 +23,6 @@ A *move* gives a file another name, and keeps the past true without a second cop
 One process writes at a time, and one thread of it.  Everything here blocks, and raises DiskError.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress

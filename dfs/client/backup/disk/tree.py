@@ -4,8 +4,6 @@ The index says what should be there, and the listing of the directory what is.  
 version without a record, so a damaged index costs no file.  Everything here blocks, and raises DiskError.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -5,8 +5,6 @@ each part, which is written after the part is synced.  Parts come in order, so t
 holes, which exFAT would fill.  Everything here blocks, and raises DiskError.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Mapping
 from contextlib import closing

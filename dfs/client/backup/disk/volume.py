@@ -4,8 +4,6 @@ Only :func:`prepare` makes it.  A directory without it is an empty mount point o
 to.  So the disk may come back as any device.  Everything here blocks.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import posixpath

@@ -1,7 +1,5 @@
 """Finds what the address of a restore names: a mirror's copy, now or as of a time, and a file or folder within it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -38,7 +36,7 @@ class Copy:
     path: str = ""
 
 
-Load = Callable[[Location], Awaitable[Copy]]
+type Load = Callable[[Location], Awaitable[Copy]]
 """Gives the copy that begins exactly at a location."""
 
 

@@ -12,8 +12,6 @@ new, that the users are back, and which buckets still lack settings.  Once a run
 use like any other.  Only the users may still come later, as long as it has none.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -73,11 +71,11 @@ WITH_RIGHTS = "yes"  # the value of the last note if the bucket is to get its pu
 PRIVATE = "private"  # and if not
 EVENTS = "events"  # and if it lacks only its event rules, which come with the users
 
-Approve = Callable[[Sequence[str]], Awaitable[None]]
+type Approve = Callable[[Sequence[str]], Awaitable[None]]
 """Is awaited with the name of each right that a restore would add, before anything changes.  It raises to prevent that.
 """
 
-Ready = Callable[[Sequence[str]], None]
+type Ready = Callable[[Sequence[str]], None]
 """Is called with the buckets that applications can use, once the first ones and the users are back."""
 
 

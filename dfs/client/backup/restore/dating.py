@@ -3,8 +3,6 @@
 Each bucket has a time of its own (see ``Catalog.time_of``), and the time of a whole copy is the oldest of them.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from dfs.client.backup.target.catalog import Catalog, title_of

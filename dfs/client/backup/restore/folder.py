@@ -2,8 +2,6 @@
 fetches it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -40,7 +38,7 @@ PROMOTION_NOTICED_WITHIN = 2 * WATCH_INTERVAL
 """Seconds within which a mirror that writes through S3 sees the promotion, unless it or its link hangs."""
 
 
-Ask = Callable[[int], Awaitable[None]]
+type Ask = Callable[[int], Awaitable[None]]
 """Is awaited before so many names are undone.  It raises to prevent that."""
 
 

@@ -8,8 +8,6 @@ The policy is also the record of an interrupted restore: the buckets that it nam
 all backups, because the target gets another owner when the new cluster takes it over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ It writes as a download does: no name leads out of the folder, and a file gets i
 and durable.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections.abc import AsyncIterator

@@ -5,8 +5,6 @@ the lost file: its properties, its time and its lock.  The new file replaces exa
 file that somebody has written meanwhile stays.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Finds the copy for which the name of a mirror stands, and refuses that of another mirror."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from dfs.client.backup import turns

@@ -4,8 +4,6 @@ A busy mirror leaves thousands, and each costs a request to read.  So the list i
 few, then one for each hour of the last day, and one for each day before.  Snapshots are always listed.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, suppress
 

@@ -5,8 +5,6 @@ the mirror has recorded, and reads a sample of them.  No source is asked, so a f
 it: its checksum, or the tags of its encryption.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from dfs.client.backup.options import Setup

@@ -5,8 +5,6 @@ A user gets no key while any of those is missing or differs, because that could 
 has already stays as it is, so this can be repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 

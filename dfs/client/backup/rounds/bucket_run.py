@@ -1,7 +1,5 @@
 """Mirrors one bucket for a mirror of all buckets.  Its rounds are those of any mirror; whole.py says when they run."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from math import inf

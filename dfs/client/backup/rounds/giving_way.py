@@ -7,8 +7,6 @@ A round does not give way while a long file that it has begun was replaced in th
 other bytes, and a file that is replaced more often than it can be sent would never arrive.
 """
 
-from __future__ import annotations
-
 from twisted.internet.interfaces import IReactorTime
 
 from dfs.client.base import BaseClient

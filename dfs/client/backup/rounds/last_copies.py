@@ -11,8 +11,6 @@ Nothing is stored.  The mirror's snapshot keeps the metadata of the lost file, a
 held, so each round decides anew.  The hold therefore also ends when the disks or the file's bytes are back.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator
 

@@ -5,8 +5,6 @@ in part lacks them in just the same way, and so does a wrong one.  So a first ro
 still has in its trash or history.  The owner decides about the others (prune.py).
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import Factory, define, evolve

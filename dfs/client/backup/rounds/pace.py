@@ -5,8 +5,6 @@ MinIO rewrites all versions of a name at each PUT.  So time is cut into *periods
 has changes to copy, and a folder gets one snapshot in it.  So a change after a quiet time is copied at once.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from twisted.internet.interfaces import IReactorTime

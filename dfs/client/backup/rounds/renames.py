@@ -5,19 +5,14 @@ and properties.  So a copy whose name has vanished serves a new name whose file 
 that name again afterwards, and sends the file if anything differs.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
 from dfs.client.backup.target import census
 from dfs.client.sync import objects
 from dfs.client.sync.compare import BATCH_NAMES, Change, Listing, Step
 from dfs.runtime.concurrency import batches
-
-if TYPE_CHECKING:
-    from dfs.client.sync.s3 import ToMirror
+lazy from dfs.client.sync.s3 import ToMirror
 
 MAX_VANISHED = 1_000_000
 """So many vanished names are kept in memory.  Further renamed files are sent again."""

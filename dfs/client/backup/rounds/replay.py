@@ -4,8 +4,6 @@ A round may come while the owner is bringing a mass delete back.  Its snapshot t
 are the very files that the owner still needs.  So the guard judges the worst moment, and not the last one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence, Set
 from itertools import groupby
 from operator import attrgetter

@@ -18,12 +18,10 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - A held delete ends only by its own file's return or by a confirmation.  It is never judged again.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from attrs import evolve
 
@@ -65,9 +63,7 @@ from dfs.protocol.messages import ChangeKind, Mirror, Moment
 from dfs.runtime.concurrency import batches, gather
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.locks import Semaphore, locked
-
-if TYPE_CHECKING:
-    from dfs.client.sync.s3 import ToMirror
+lazy from dfs.client.sync.s3 import ToMirror
 
 MAX_OWED = 1000
 """With more refused names than this something is wrong with the target, and the round does not finish."""
@@ -77,8 +73,8 @@ MASS_DELETE = 100
 
 DAY_MS = 86_400_000
 
-Lookup = Callable[[str], Coroutine[Any, Any, Entry | None]]
-Paths = Callable[[], AsyncIterator[str]]
+type Lookup = Callable[[str], Coroutine[Any, Any, Entry | None]]
+type Paths = Callable[[], AsyncIterator[str]]
 """Gives paths in order."""
 
 

@@ -1,7 +1,5 @@
 """Runs a mirror: round after round, with retries through the outages of both sides."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from math import inf

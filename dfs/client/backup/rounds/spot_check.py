@@ -9,8 +9,6 @@ last round, one that the mirror has reported as refused, one that the source can
 come again.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import NamedTuple

@@ -14,8 +14,6 @@ Within a period (see pace.py), changes wait.  A further round runs only to end w
 or for a bucket that has no copy yet.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """The names that have changed since a mirror's last round.  That their copies differ is no fault of the target."""
 
-from __future__ import annotations
-
 from dfs.client.base import BaseClient
 from dfs.protocol.messages import Mirror
 

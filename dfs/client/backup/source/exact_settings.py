@@ -4,8 +4,6 @@ The state of each bucket has the document of settings.py, with two more keys: ST
 missing if the bucket is gone.  NARROWED says that its public access was left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

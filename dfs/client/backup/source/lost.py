@@ -5,8 +5,6 @@ of metadata takes it for a good file, and its recorded hashes can prove a copy. 
 read the file.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 
@@ -27,7 +25,7 @@ CHECKS_AT_ONCE = 64
 _GONE = (NodeState.DEAD,)
 _DOUBTFUL = (*_GONE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 
-Read = Callable[[int], Awaitable[bytes]]
+type Read = Callable[[int], Awaitable[bytes]]
 """Gives the next bytes of a copy: as many as are asked for, and fewer only at its end."""
 
 

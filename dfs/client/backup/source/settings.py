@@ -3,8 +3,6 @@
 The table in dfs.client.sync.bucket_settings says which are carried, and which are only named.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import Factory, asdict, define

@@ -1,7 +1,5 @@
 """Clients that show the cluster as a mirror or a restore needs it, so that the ordinary rounds and routes serve."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any, Self

@@ -4,8 +4,6 @@ Each bucket lies in a folder of its name, which is an ordinary copy with a state
 the folder ALL_BUCKETS, and keeps the Catalog in place of settings.
 """
 
-from __future__ import annotations
-
 import binascii
 from base64 import b64decode, b64encode
 from typing import Any

@@ -5,8 +5,6 @@ lost ones.  A list of all names would be written again in each round.  So the fi
 hash of their path.  A lost file goes unnoticed only if a file that was not recorded falls into the same group.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import Counter
 

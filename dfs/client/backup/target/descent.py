@@ -7,8 +7,6 @@ The position of a quiet bucket, or of a target that lay in a drawer, gets too ol
 decide then, as they do for a state without a position.
 """
 
-from __future__ import annotations
-
 from dfs.client.backup.target.state import State
 from dfs.client.base import BaseClient
 from dfs.protocol.lineage import Lineage, contains, is_too_old

@@ -5,8 +5,6 @@ anybody may have changed.  So it goes by the backup key, where that is one for e
 whose name stands for the target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

@@ -3,12 +3,10 @@
 A folder of this machine answers as a bucket does (dfs.client.backup.disk).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 from urllib.parse import urlsplit
 
 from attrs import evolve, field, frozen
@@ -32,11 +30,12 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.security.mirror_keys import SEED_LENGTH, MirrorKey
 from dfs.protocol.values import Properties
 from dfs.raft.survivor import epoch_of
-
-if TYPE_CHECKING:
-    from dfs.client.backup.disk.service import DirectoryService
-    from dfs.client.sync.bucket import Bucket
-    from dfs.client.sync.layout import Known, Layout
+lazy from dfs.client.backup.disk.service import DirectoryService, open_directory
+lazy from dfs.client.sync.bucket import GATEWAY_ID, Bucket
+lazy from dfs.client.sync.decryption import plain_entry
+lazy from dfs.client.sync.layout import Known, Layout
+lazy from dfs.client.sync.objects import to_properties
+lazy from dfs.client.sync.s3 import FromMirror, ToMirror, open_download
 
 JSON = "application/json"
 
@@ -200,10 +199,10 @@ class BucketLocation:
     """
 
     setup: Setup
-    bucket: Bucket
+    bucket: "Bucket"  # noqa: UP037 - attrs evaluates annotations, which would import botocore
     title: str
     inside: str = ""
-    known: Known | None = field(default=None, eq=False)
+    known: "Known | None" = field(default=None, eq=False)  # noqa: UP037
     encryption: Encryption | None = None
 
     @property
@@ -224,8 +223,6 @@ class BucketLocation:
         return evolve(self.below(path), inside=self.inside + path)
 
     def _layout(self) -> Layout:
-        from dfs.client.sync.layout import Known, Layout
-
         return Layout(evolve(self.bucket, prefix=self.bucket.prefix.removesuffix(self.inside)), self.known or Known())
 
     def listing(self) -> Listing:
@@ -237,8 +234,6 @@ class BucketLocation:
             yield path, await self._plain(path, entry)
 
     async def _plain(self, path: str, entry: Entry) -> Entry:
-        from dfs.client.sync.decryption import plain_entry
-
         return await plain_entry(self.bucket, self.encryption, path, entry) if self.encryption else entry
 
     async def lookup(self, path: str) -> Entry | None:
@@ -252,23 +247,16 @@ class BucketLocation:
 
     @asynccontextmanager
     async def reading(self, path: str, listed: Entry, offset: int = 0) -> AsyncIterator[Read]:
-        from dfs.client.sync.s3 import open_download
-
         async with open_download(self.bucket, self.encryption, self.setup.transfer, path, listed, offset) as download:
             yield partial(self.bucket.service.request, download.read)
 
     @asynccontextmanager
     async def opened(self, path: str, listed: Entry) -> AsyncIterator[OpenFile]:
-        from dfs.client.sync.objects import to_properties
-        from dfs.client.sync.s3 import open_download
-
         async with open_download(self.bucket, self.encryption, self.setup.transfer, path, listed) as download:
             properties = to_properties(download.headers, download.tags, listed)
             yield OpenFile(partial(self.bucket.service.request, download.read), download.size, properties)
 
     async def load(self, version: str = "") -> State | None:
-        from dfs.client.sync.bucket import GATEWAY_ID
-
         try:
             content, found = await self.bucket.read(STATE, version, MAX_STATE)
         except FileNotFound:
@@ -303,8 +291,6 @@ class BucketLocation:
         """The same location for one round.  S3 cannot make the change of one object depend on another, so a bucket has
         no fence.
         """
-        from dfs.client.sync.layout import Known
-
         return evolve(self, known=Known())
 
     async def own_stamp(self) -> int:
@@ -325,8 +311,6 @@ class BucketLocation:
         return Site(await service.host_id(self.bucket.name), f"{self.bucket.name}/", f"{self.title} at {host}")
 
     def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> FlatRoute:
-        from dfs.client.sync.s3 import ToMirror
-
         use = self.setup
         budget = use.route_budget()
         return ToMirror(
@@ -342,8 +326,6 @@ class BucketLocation:
         )
 
     def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
-        from dfs.client.sync.s3 import FromMirror
-
         use = self.setup
         budget = use.route_budget()
         return FromMirror(
@@ -358,7 +340,7 @@ class BucketLocation:
         )
 
 
-Location = FolderLocation | BucketLocation
+type Location = FolderLocation | BucketLocation
 
 
 @asynccontextmanager
@@ -377,13 +359,9 @@ async def open_location(setup: Setup, text: str, writes: bool = False) -> AsyncI
 async def _connected(setup: Setup, text: str, writes: bool = False) -> AsyncIterator[Location]:
     if text.startswith(S3):
         async with open_service(setup.transfer, setup.runtime, setup.observer.warn) as service:
-            from dfs.client.sync.bucket import Bucket
-
             name, _, key = text.removeprefix(S3).partition("/")
             yield BucketLocation(setup, Bucket(service, name, under(key)), under(text))
     elif is_directory(text):
-        from dfs.client.sync.bucket import Bucket
-
         async with directory_service(setup, text, writes) as directory:
             path = await directory.find_top()
             yield BucketLocation(setup, Bucket(directory, "", under(path)), under(text))
@@ -393,8 +371,6 @@ async def _connected(setup: Setup, text: str, writes: bool = False) -> AsyncIter
 
 
 def directory_service(setup: Setup, path: str, writes: bool = False) -> AbstractAsyncContextManager[DirectoryService]:
-    from dfs.client.backup.disk.service import open_directory
-
     return open_directory(
         setup.runtime, setup.drives, path.rstrip("/"), writes, setup.keep, setup.observer.warn, setup.runs_mirror
     )

@@ -4,8 +4,6 @@ The markers of lower folders are copied like files.  This one cannot be: at the 
 and in a cluster it would change the target's own folder.  So the mirror's state holds it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

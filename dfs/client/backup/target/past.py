@@ -8,8 +8,6 @@ The mirror only tells a cluster when a round is finished.
 A time is looked up by the target's clock.  The source's may be wrong, or in the hands of whoever damaged the files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from datetime import UTC, datetime
 

@@ -4,8 +4,6 @@ It prepares a new folder, warns of one that is a poor backup, leaves the disks o
 whether its own disk is there and may be unplugged.  dfs.client.backup.disk stores the files.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -4,8 +4,6 @@ A stored target is judged when it is stored (stored_targets.py), and any other o
 that has begun is never stopped for this: the leader raises an alarm instead (metaserver/background/feed_readers.py).
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from dfs.client.backup.options import MirrorOptions

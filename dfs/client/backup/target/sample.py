@@ -4,8 +4,6 @@ A Sample is drawn at random, and soon finds what hits many files.  A Stretch goe
 that in time every byte is read.
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 from collections.abc import Iterator

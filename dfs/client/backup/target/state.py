@@ -4,8 +4,6 @@ no other state.
 The state of an encrypted mirror is a file of age, inside a JSON document of a format that older versions refuse.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode, b64encode
 from typing import Any

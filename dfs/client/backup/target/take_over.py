@@ -5,8 +5,6 @@ up to which time each bucket has the former cluster's changes, and a take-over c
 target may be newer, the mirror waits for an admin, as it does when its source was put back (descent.py).
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Downloads: the committed bytes, whole, or no file at all."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any

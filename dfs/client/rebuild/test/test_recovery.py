@@ -1,7 +1,5 @@
 """What is rebuilt of a file from its chunks, and what is not."""
 
-from __future__ import annotations
-
 import hashlib
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Small files that are under way at the same time share their requests, and nothing else."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredList

@@ -1,7 +1,5 @@
 """Small files written into folders of this machine."""
 
-from __future__ import annotations
-
 import os
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """Uploads: every byte once, durable before it counts, or a clear error."""
 
-from __future__ import annotations
-
 import gc
 import hashlib
 import io

@@ -5,8 +5,6 @@ The backup key is made by one call and used by the next.  So the admin has saved
 it, and an answer that is lost on its way costs nothing.  No call returns the secret of a target.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 They are the facts of `dfs status -v`.  What is not known is None, and never 0.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from dfs.gateway.console.cluster import picture

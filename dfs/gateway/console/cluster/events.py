@@ -1,7 +1,5 @@
 """Summarises the latest events of the disks in a few short messages.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dfs.health.layout import MAX_NAMED, Layout

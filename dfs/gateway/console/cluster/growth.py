@@ -1,7 +1,5 @@
 """The Growth page: used space and traffic over time, and the lines that add a disk or a machine."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 

@@ -2,8 +2,6 @@
 outage.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import AsyncIterator

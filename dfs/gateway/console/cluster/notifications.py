@@ -5,8 +5,6 @@ The cluster refuses whoever is no admin.  The console adds no command, because t
 a shell on the gateway's machine.
 """
 
-from __future__ import annotations
-
 import re
 
 from dfs.client.errors import PreconditionFailed

@@ -4,8 +4,6 @@ All chunks lie side by side, in *bands* of chunks that are equally safe.  A chun
 *margin*: the first says that it can be read, and each further one that it survives one more lost disk.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any, NamedTuple

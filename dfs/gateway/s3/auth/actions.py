@@ -5,8 +5,6 @@ shows only the part that the action names.  It evaluates policies by the same co
 checks each change.
 """
 
-from __future__ import annotations
-
 from dfs.client.s3_formats.s3_metadata import properties_of, tags_of
 from dfs.protocol.messages import Action, FileInfo
 from dfs.protocol.messages.folders import top_folder

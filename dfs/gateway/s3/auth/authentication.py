@@ -2,8 +2,6 @@
 one day, and for Signature Version 2 the cluster compares.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterable, Mapping
 
 from attrs import evolve, field, frozen

@@ -1,7 +1,5 @@
 """Reads the headers that a presigned URL carries as parameters, since a browser sends only the URL."""
 
-from __future__ import annotations
-
 from dfs.client.s3_formats.s3_metadata import KEPT, header_value
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums

@@ -5,8 +5,6 @@ change.  If the signature matches then, the client has the secret, and the row s
 the same.  Only a signature that fails as it arrived costs these tries, and there is at most one for each row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 
 from dfs.codec.record import record
@@ -16,7 +14,7 @@ from dfs.gateway.s3.auth.links import headers_in_query
 METHOD = ":method"
 """The name of the method among the headers, as in HTTP/2."""
 
-Fields = Mapping[str, str]
+type Fields = Mapping[str, str]
 
 
 @record

@@ -3,8 +3,6 @@
 Everything here takes the signing key of one day and region, never a user's secret.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 import time

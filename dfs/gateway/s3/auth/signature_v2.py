@@ -6,8 +6,6 @@ link is good only for OPERATIONS, and every x-amz- parameter counts as a signed 
 for an upload could add ``x-amz-copy-source``, and read all that its maker may read.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote, unquote, urlsplit
 

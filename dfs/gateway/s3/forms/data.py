@@ -1,7 +1,5 @@
 """The body of a browser's upload (multipart/form-data): some fields, and then one file that streams."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from multipart import MultipartError, MultipartSegment, PushMultipartParser, parse_options_header

@@ -1,7 +1,5 @@
 """The policy of a form: until when it is good, and which fields and file sizes it allows.  Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode

@@ -4,8 +4,6 @@ The fields are read and checked first.  The form then becomes a PutObject of its
 headers and rights as any other, and its file streams into the upload.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from urllib.parse import quote, urlencode, urlsplit, urlunsplit

@@ -11,6 +11,9 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+lazy import boto3
+lazy from botocore.config import Config
+
 from dfs.gateway.test.clients.installed import NPM, node_modules, programs
 
 REGION = "us-east-1"
@@ -20,9 +23,6 @@ TREE = {"empty": 0, "a b+c=d&é.txt": 100, "deep/er/100%.bin": 70_000, "large": 
 
 
 def boto_client(url: str, keys: tuple[str, ...], signature: str | None = "s3v4", service: str = "s3") -> Any:
-    import boto3
-    from botocore.config import Config
-
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
     signature = signature if service == "s3" else None
     config = Config(signature_version=signature, retries={"total_max_attempts": 1}, proxies={})

@@ -1,7 +1,5 @@
 """The bounds of the audit log."""
 
-from __future__ import annotations
-
 import json
 from itertools import islice, pairwise
 

@@ -1,7 +1,5 @@
 """The lines of changes, and the gaps between them, on a simulated cluster."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 

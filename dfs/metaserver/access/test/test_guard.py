@@ -1,7 +1,5 @@
 """Rights on a simulated cluster, through the client's API and by raw requests."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 

@@ -9,8 +9,6 @@ by a few comparisons and writes the final records at once; any other file become
 general rules.  Both ways leave the same records, to the byte: a test holds them equal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from functools import partial
 from itertools import filterfalse

@@ -5,8 +5,6 @@ generation that is allocated in the present epoch, or later by an add that names
 SHA-256.  It is deleted only by a removal that names the very number recorded (and the model).
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply import walks

@@ -5,8 +5,6 @@ A node that is dead keeps its place in the chunk's record until it comes back an
 out is never forgotten.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Collected

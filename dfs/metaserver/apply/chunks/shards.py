@@ -13,8 +13,6 @@ AdoptScheme is for a chunk that cannot be read in its scheme in force, while eno
 That happens when the metadata has lost the log entries of a conversion.  It needs a proof too, and retires nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from attrs import evolve

@@ -11,8 +11,6 @@ Such a chunk never has copies, so it is only acknowledged in the state that a co
 If any of this fails the commit is refused, and the writer gets a new generation for copies.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from attrs import evolve

@@ -6,8 +6,6 @@ out would make metadata count on a replica that is about to go, or is gone.  A n
 a new number.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed, Retired

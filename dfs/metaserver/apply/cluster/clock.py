@@ -1,7 +1,5 @@
 """The rule that records the leader's wall clock, so that the tables know the wall time now and at each past stamp."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from dfs.metaserver.apply.answers import Changed

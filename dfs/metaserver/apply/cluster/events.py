@@ -1,7 +1,5 @@
 """The replicated, bounded event log: what happened to nodes, and what repair and rebalancing did."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore

@@ -7,8 +7,6 @@ JSON readers, below 2**53) and a number of the history for generations (the uppe
 generations of their own history only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dfs.kv.interfaces import IKeyValueStore

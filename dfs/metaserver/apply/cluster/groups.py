@@ -1,7 +1,5 @@
 """The rules for groups of users.  Every member and every policy that a group names exists."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from attrs import evolve

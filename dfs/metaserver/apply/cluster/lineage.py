@@ -1,7 +1,5 @@
 """The rules that record the metadata's lineage, by which a fork (split brain) is detected; see dfs.protocol.lineage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

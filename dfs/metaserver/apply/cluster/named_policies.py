@@ -1,7 +1,5 @@
 """The rules of named policies.  Every policy that a user or a key names exists."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dfs.metaserver.tables.quoting import quoted

@@ -7,8 +7,6 @@ A wish (to drain, to remove) outlives the node's death and return.  A drain ends
 node, and nothing lost elsewhere, since the leader scanned all its chunks and found each whole without it.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed, MemberPinned, NodeRegistered

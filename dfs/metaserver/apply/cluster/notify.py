@@ -1,7 +1,5 @@
 """The rule for the list of targets that are notified of problems, or of the events of buckets."""
 
-from __future__ import annotations
-
 from dfs.metaserver.apply.commands import ResealNotifyTarget
 from dfs.metaserver.apply.files import subscriptions
 from dfs.metaserver.tables import schema

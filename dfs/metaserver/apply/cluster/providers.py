@@ -4,8 +4,6 @@ A provider is stored as an account without rights, under a name that no user can
 its people's temporary keys, and holds the client's secret.  So it is sealed, backed up and revoked as any key is.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.cluster import named_policies, users
 from dfs.metaserver.tables.quoting import quoted

@@ -17,8 +17,6 @@ that those files are of, it is a *merge*, and they take no name from another fil
 that earlier runs of this branch have left unfinished, because the other branch may have finished them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

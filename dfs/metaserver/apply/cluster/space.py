@@ -1,7 +1,5 @@
 """The hourly samples of used space, from which the console tells when the disks will be full."""
 
-from __future__ import annotations
-
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import SpaceRecord
 from dfs.metaserver.tables.transaction import Transaction

@@ -1,7 +1,5 @@
 """The rules of users and their keys.  The user ``admin`` is always there, so nobody can lock everybody out."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

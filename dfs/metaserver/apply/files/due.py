@@ -6,8 +6,6 @@ time that is too early costs only a read.  The time of the present file is known
 depend on all versions of the name, so after a change the leader reads these, and reports the result with PostponeNames.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed

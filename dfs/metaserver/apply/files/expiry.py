@@ -2,8 +2,6 @@
 (dfs.metaserver.background.expiry).
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from attrs import evolve

@@ -5,8 +5,6 @@ this entry; content ends when neither a file nor a row needs it; a list is taken
 shows it has ended; rows are added where a file shows the whole list, else to a list of its own.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 
 from attrs import evolve, frozen

@@ -2,8 +2,6 @@
 properties.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, Protocol
 
 from attrs import evolve

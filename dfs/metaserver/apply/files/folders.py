@@ -1,7 +1,5 @@
 """The rules of removing a folder, and of its versioning and locking."""
 
-from __future__ import annotations
-
 from dfs.metaserver.apply.files import names, quota, settings
 from dfs.metaserver.apply.files.uploads import named_file
 from dfs.metaserver.tables.quoting import quoted

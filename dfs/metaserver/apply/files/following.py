@@ -2,8 +2,6 @@
 dfs.metaserver.tables.policies.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import FollowFolder

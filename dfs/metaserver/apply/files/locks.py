@@ -8,8 +8,6 @@ jumps ahead frees nothing, and an outage makes a lock longer by its own length. 
 far ahead is void, and the deadline alone ends that retention.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from attrs import evolve

@@ -6,8 +6,6 @@ the new file gets a list of its own, so all former versions stay as they are.  A
 and never makes its append fail.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.apply.files import extents, multipart
 from dfs.metaserver.tables import survival
 from dfs.metaserver.tables.merges import MAX_CHECKED, MAX_MERGED

@@ -2,8 +2,6 @@
 BACKUPS.
 """
 
-from __future__ import annotations
-
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.files import extents
 from dfs.metaserver.tables import schema

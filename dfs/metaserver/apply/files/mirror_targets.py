@@ -2,8 +2,6 @@
 leaves out, and the notes of its runner.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply import commands

@@ -3,8 +3,6 @@
 So a round, the lag and the status read only the buckets that have changed, however many there are.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply import commands

@@ -4,8 +4,6 @@ the last one copied (its position), and that of the round under way.
 So its user, who needs no right to change anything, can make the folder keep no more than those two moments.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.files import quota, snapshots

@@ -5,8 +5,6 @@ own, so the end of an upload takes nothing from the file that it became; the lis
 upload until the entry that names the file, and to the file alone from then on.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply import walks

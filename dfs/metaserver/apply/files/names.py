@@ -5,8 +5,6 @@ A name is unique, and changes whole, by one entry, or not at all.  Each change h
 under another name or with other properties, a stand-in takes its place in the past (dfs.metaserver.apply.files.past).
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply import walks

@@ -16,8 +16,6 @@ Tables that came from a backup do not know which files were restored since.  So 
 a fork for what had no name when the branches parted, because the branch that was given up may have restored it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 
 from dfs.codec.record import evolve

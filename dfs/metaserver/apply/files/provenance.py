@@ -4,8 +4,6 @@
 Stamps and the deadlines of locks never follow such a time.  So it changes neither the past of a folder nor any lock.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.tables.records import FileRecord

@@ -1,7 +1,5 @@
 """The rules for usage and quotas: they count the files and bytes of each top folder, and enforce its limit."""
 
-from __future__ import annotations
-
 from dfs.codec.record import evolve
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CountNames

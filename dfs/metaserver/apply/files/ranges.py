@@ -4,8 +4,6 @@ Invariants (dfs.metaserver.test.models.ranges shows why): an id is used at most 
 after its range was closed.  Only an id that was not used and cannot be any more is *abandoned*: its bytes are garbage.
 """
 
-from __future__ import annotations
-
 import enum
 
 from attrs import evolve

@@ -4,8 +4,6 @@ Names are flat, so a folder is renamed in steps of at most NAMES_PER_ENTRY names
 begins, and any leader goes on from there (dfs.metaserver.background.folders).
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.commands import ContinueRename

@@ -13,8 +13,6 @@ Settings that have ended are kept for an undo, for as long as anything can hold 
 notifications only end: neither a rename nor an undo needs the right to set them.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve, fields

@@ -9,8 +9,6 @@ so one entry changes them all.  An inherited schedule takes no snapshots of a bu
 are left as their time ends, and then nothing remains of the bucket.
 """
 
-from __future__ import annotations
-
 import shlex
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ A target has a position in a folder exactly while a rule there names it, and the
 lies before the beginning of the feed.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The rules for deleting files, and for the trash, in which deleted files stay readable and can be restored."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed

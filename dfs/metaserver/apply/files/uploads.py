@@ -5,8 +5,6 @@ Invariants: a generation is issued once, to one epoch of one chunk; a resume rai
 before and is not committed gets a new generation (the model shows why); a committed chunk is never allocated again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import evolve

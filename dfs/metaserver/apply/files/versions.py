@@ -4,8 +4,6 @@ The present file has no row in VERSIONS; older versions and markers do.  If a na
 marker.  A name has at most one null version.  The marker of the top folder itself has no versions.
 """
 
-from __future__ import annotations
-
 from dfs.codec.record import evolve
 from dfs.metaserver.apply.files import past
 from dfs.metaserver.tables.history import describe_version, find_version

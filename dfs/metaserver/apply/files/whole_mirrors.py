@@ -8,8 +8,6 @@ who runs it, whether it waits, and when the users were saved.
 No command touches more than NAMES_PER_ENTRY buckets.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from dfs.metaserver.apply.files import feed, mirror_work, mirrors, quota

@@ -1,7 +1,5 @@
 """Many small files in one entry: each part alone, the whole once, and by the short circuit as by the general rules."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

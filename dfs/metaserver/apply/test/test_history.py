@@ -1,7 +1,5 @@
 """Histories of one key never share what they issue."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands

@@ -1,7 +1,5 @@
 """The state machine as a whole: transactions, time, order, hash."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 

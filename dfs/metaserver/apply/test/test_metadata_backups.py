@@ -1,7 +1,5 @@
 """When a backup of the metadata is due, and how it shares the tables with Raft."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Who is who; what follows from death and return, drains, maintenance and removals."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands

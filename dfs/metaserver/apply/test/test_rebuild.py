@@ -1,7 +1,5 @@
 """A namespace made anew: what is recorded, what is refused, and what never happens to the bytes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Operations take effect exactly once, within a bound."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """A surplus replica is struck off only while what stays is what was read, and never returns under its number."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from twisted.trial.unittest import SynchronousTestCase

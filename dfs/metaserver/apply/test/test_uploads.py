@@ -1,7 +1,5 @@
 """The rules of uploads, chunks and names, one sentence each."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Garbage collection in a whole cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

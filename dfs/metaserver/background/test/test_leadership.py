@@ -1,7 +1,5 @@
 """A leadership begins whole, however often its beginning fails."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Cluster time goes on while an idle cluster writes nothing, and never runs fast (S34)."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """No member gets a command that it does not understand (S39)."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase

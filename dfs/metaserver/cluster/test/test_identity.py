@@ -1,7 +1,5 @@
 """Whose messages count: the pinned incarnation of a member, and until then the first that spoke."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.cluster.identity import MemberIdentities

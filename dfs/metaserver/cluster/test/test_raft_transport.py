@@ -1,7 +1,5 @@
 """Raft's bytes over the protocol's links."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve, frozen

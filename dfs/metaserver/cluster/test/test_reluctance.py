@@ -1,7 +1,5 @@
 """A member with a reason not to lead hands the leadership on."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Who is meant by a name, and where a node lies."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from attrs import evolve

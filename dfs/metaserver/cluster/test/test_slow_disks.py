@@ -1,7 +1,5 @@
 """Which disks count as slow, and for how long."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase

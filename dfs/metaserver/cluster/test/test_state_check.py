@@ -1,7 +1,5 @@
 """Members that hold different states at the same entry are found and named (S38)."""
 
-from __future__ import annotations
-
 from twisted.logger import ILogObserver, LogEvent, LogLevel, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer

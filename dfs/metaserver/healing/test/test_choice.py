@@ -1,7 +1,5 @@
 """On a large cluster a target is drawn without looking at each node, and as well as by looking at all of them."""
 
-from __future__ import annotations
-
 import random
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """What ended files left behind goes, and nothing else does."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import scan_all

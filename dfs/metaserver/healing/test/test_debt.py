@@ -1,7 +1,5 @@
 """Operators are told what lacks copies, how it goes and what holds it up; nothing is promised that is not known."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Re-replication is planned strictly by need, never stuck, never for the dead letter."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

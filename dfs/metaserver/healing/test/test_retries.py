@@ -1,7 +1,5 @@
 """Drains, balance, pace, and copies that only better where a chunk lies."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Which small chunks the planner copies together, and how their jobs reach the source."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """What finds no room in memory is found again, in the order of need, and nothing is read more often than that."""
 
-from __future__ import annotations
-
 import random
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """What a write that was placed anew left behind is ordered away, and nothing else is."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 

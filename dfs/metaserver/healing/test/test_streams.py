@@ -1,7 +1,5 @@
 """How many copies a node takes part in."""
 
-from __future__ import annotations
-
 from itertools import count
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The trimmer: one step after the other, and nothing that was not read goes."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

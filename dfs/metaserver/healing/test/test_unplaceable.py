@@ -1,7 +1,5 @@
 """What cannot be healed now stands in nobody's way, is told of, and is found again when something helps."""
 
-from __future__ import annotations
-
 import random
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Who says that a replica is corrupt can make its node look, and not much more."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.healing.verifications import MAX_HINTS, VERIFY_TIMEOUT, Verifications

@@ -1,7 +1,5 @@
 """Whose inventory is asked for, and what waits for it."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.leader.inventories import (

@@ -1,7 +1,5 @@
 """Jobs on their way to chunk servers."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.leader.jobs import MAX_WAITING, Jobs

@@ -1,7 +1,5 @@
 """Judging silence, leases and time."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply.answers import LEASE_MS

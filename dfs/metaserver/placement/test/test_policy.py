@@ -1,7 +1,5 @@
 """Placement: strict where it must be, spread where it can be."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable

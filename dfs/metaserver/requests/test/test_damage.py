@@ -1,7 +1,5 @@
 """Damaged replicas and disks in trouble, as chunk servers tell of them."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.placement.test.test_policy import place

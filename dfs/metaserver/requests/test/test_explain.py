@@ -1,7 +1,5 @@
 """Verdicts on nodes are what placement itself goes by."""
 
-from __future__ import annotations
-
 import random
 
 from attrs import evolve

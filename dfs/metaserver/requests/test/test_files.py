@@ -1,7 +1,5 @@
 """Members that do not lead answer readers that ask for it."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.test.cluster import Cluster

@@ -1,7 +1,5 @@
 """Chunk servers that fall silent, come back, restart, copy and delete."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Who is let go, and when: what operators ask of the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any

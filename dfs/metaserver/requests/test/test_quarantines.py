@@ -1,7 +1,5 @@
 """What metadata says of replicas that chunk servers have set aside."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Who may be which chunk server."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """The census of chunks and the labels of disks, in a simulated cluster."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall, deferLater

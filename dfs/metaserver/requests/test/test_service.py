@@ -1,7 +1,5 @@
 """Requests to real metadata servers in a simulated world: who answers, and what survives."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 

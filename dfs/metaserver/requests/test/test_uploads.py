@@ -1,7 +1,5 @@
 """Writers: placements, leases, re-placement, deletion of what is half done."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase

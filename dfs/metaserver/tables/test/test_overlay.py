@@ -1,7 +1,5 @@
 """Changes over a store, seen before they are in it."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as some
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Pages of files and chunks; inventories beside the record."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands

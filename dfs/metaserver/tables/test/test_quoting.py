@@ -1,7 +1,5 @@
 """Messages that members must agree on."""
 
-from __future__ import annotations
-
 import inspect
 import unicodedata
 

@@ -1,7 +1,5 @@
 """The sums in memory give the answers of the table, and read little of it."""
 
-from __future__ import annotations
-
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase

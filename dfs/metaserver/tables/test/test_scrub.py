@@ -1,7 +1,5 @@
 """The scrub of the tables, while they change and over restarts."""
 
-from __future__ import annotations
-
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase

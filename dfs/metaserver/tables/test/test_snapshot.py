@@ -1,7 +1,5 @@
 """The state travels whole, verified, and replaces nothing before that (S32, R37 to R40)."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import pairwise
 from typing import Any

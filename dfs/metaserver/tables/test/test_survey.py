@@ -1,7 +1,5 @@
 """Pages of the survey: every file and chunk once, whatever the page's size."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands

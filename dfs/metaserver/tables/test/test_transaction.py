@@ -1,7 +1,5 @@
 """What a transaction remembers between its reads."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.codec.compile import Malformed

@@ -28,8 +28,6 @@ What it found, and so why the rules are there:
 - ``ended_stays_ended``: CommitFile after DeleteFile resurrects a file whose chunks are being deleted (S36).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -41,8 +39,8 @@ from dfs.metaserver.test.models.exploring import Explored
 NONE, OPEN, COMMITTED, ENDED, COLLECTED = range(5)
 NODES = (0, 1)
 
-Message = tuple[int | str, ...]
-Held = tuple[int, int, int]  # generation, whose bytes, number of the add
+type Message = tuple[int | str, ...]
+type Held = tuple[int, int, int]  # generation, whose bytes, number of the add
 
 
 @frozen
@@ -93,7 +91,7 @@ TAKING_STOCK = World(rots=1, inventories=1, generations=1)
 RESTARTING = World(restarts=1, inventories=1)
 SCOPES = (WRITING, ENDING, TAKING_STOCK, RESTARTING)
 
-Step = tuple[str, World]
+type Step = tuple[str, World]
 
 
 def _set(values: tuple[int, ...], node: int, value: int) -> tuple[int, ...]:

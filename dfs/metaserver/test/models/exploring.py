@@ -1,7 +1,5 @@
 """Every reachable state of a small world, breadth first: the shortest road to a broken promise, if there is one."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable
 

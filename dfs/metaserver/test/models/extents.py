@@ -86,7 +86,7 @@ RESTORING = World(builders=0, copies=2, restores=1, appends=1)
 RETRYING = World(copies=0, copied_parts=1, restarts=1)
 SCOPES = (COMPOSING, APPENDING, RESTORING, RETRYING)
 
-Step = tuple[str, World]
+type Step = tuple[str, World]
 
 
 def _put(values: tuple, at: int, value: object) -> tuple:

@@ -32,8 +32,6 @@ term is refused is not among the rules: what is struck off is struck off whoever
 server, for the day on which something above is broken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -51,8 +49,8 @@ WANTED = 2
 GENERATION = Generation(1)
 GONE, GOOD, ROTTEN = range(3)
 
-Message = tuple[object, ...]
-Pairs = tuple[tuple[int, int], ...]  # (node, number) each
+type Message = tuple[object, ...]
+type Pairs = tuple[tuple[int, int], ...]  # (node, number) each
 
 
 @frozen
@@ -117,7 +115,7 @@ REMOVING = World(leaving=(True, False, False), removals=1, losses=1)
 SWITCHING = World(movers=(None,), switches=2, has_shards=True, shards_recorded=True)
 SCOPES = (TRIMMING, ROTTEN_BEFORE, LOSING, DRAINING, REMOVING, SWITCHING)
 
-Step = tuple[str, World]
+type Step = tuple[str, World]
 
 
 def _set(values: tuple[int, ...], node: int, value: int) -> tuple[int, ...]:

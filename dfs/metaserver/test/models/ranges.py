@@ -4,8 +4,6 @@ The put and its commit may come at any time and any number of times; answers may
 leader may change, the range may be closed early, and somebody may delete the file.  Clocks play no part.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 
@@ -44,7 +42,7 @@ class World:
     appeared: int = 0
 
 
-Steps = Iterator[tuple[str, World]]
+type Steps = Iterator[tuple[str, World]]
 
 
 def _writes(rules: Rules, w: World) -> Steps:

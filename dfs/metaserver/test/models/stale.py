@@ -9,8 +9,6 @@ the search finds the hole: ``committed`` (an order is given of chunks that are c
 changes) and ``older`` (by leader and node: only what is older than the committed generation goes).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -48,7 +46,7 @@ class World(NamedTuple):
     seen: tuple[int, int, frozenset[int]] | None = None
 
 
-Step = tuple[str, World]
+type Step = tuple[str, World]
 
 
 def _writes(world: World) -> Iterator[Step]:

@@ -1,7 +1,5 @@
 """The model of one chunk's life, explored to the end."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

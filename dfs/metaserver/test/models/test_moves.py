@@ -1,7 +1,5 @@
 """The model of one chunk's moves, explored to the end: two movers, three replicas, a crash at any step."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """Connections come, stay, and are shared: dialling, listening, links, pools."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 

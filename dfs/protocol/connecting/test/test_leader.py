@@ -1,7 +1,5 @@
 """Finding the leader, and patience."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Receive buffers that are used again."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.connection import buffers as module

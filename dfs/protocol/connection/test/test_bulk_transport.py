@@ -1,7 +1,5 @@
 """Input and output of a BULK connection's socket."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """Requests, answers and messages over one connection."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """The bytes of a connection."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from crc32c import crc32c

@@ -1,7 +1,5 @@
 """Who may connect to whom."""
 
-from __future__ import annotations
-
 import attrs
 from twisted.trial.unittest import SynchronousTestCase
 

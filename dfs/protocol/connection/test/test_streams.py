@@ -1,7 +1,5 @@
 """Streams of blocks: order, refusal, flow control, time-outs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred, fail

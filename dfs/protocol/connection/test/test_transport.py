@@ -1,7 +1,5 @@
 """The transport as the rest of the shell sees it."""
 
-from __future__ import annotations
-
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """The two kinds of order that take a healthy replica away, and what is refused."""
 
-from __future__ import annotations
-
 import attrs
 from twisted.trial.unittest import SynchronousTestCase
 

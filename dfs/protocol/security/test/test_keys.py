@@ -1,7 +1,5 @@
 """Keys, grants and the key file."""
 
-from __future__ import annotations
-
 import attrs
 from twisted.trial.unittest import SynchronousTestCase
 

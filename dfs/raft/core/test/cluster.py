@@ -5,8 +5,6 @@ crash loses them.  A crash also takes the state machine back to what it had last
 :class:`dfs.raft.core.test.invariants.Invariants` looks at what happened.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 from typing import Any

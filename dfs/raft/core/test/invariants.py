@@ -3,8 +3,6 @@
 Each violation raises AssertionError with a sentence that names the property.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dfs.raft.core import HardState, RaftCore, ReadState, Ready, Role

@@ -31,8 +31,6 @@
 Every effect is printed: transitions, writes synced, entries applied, answers, and packets as they are sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

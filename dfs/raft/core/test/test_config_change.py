@@ -1,7 +1,5 @@
 """Changes of the membership that the swarm of bare cores has tripped over."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.core import Config, Refusal

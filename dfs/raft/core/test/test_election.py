@@ -1,7 +1,5 @@
 """Elections: the sentences of the thesis."""
 
-from __future__ import annotations
-
 import random
 
 from twisted.trial.unittest import SynchronousTestCase

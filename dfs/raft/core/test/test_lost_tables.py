@@ -1,7 +1,5 @@
 """A leader without tables: what scripts cannot say of it."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.core import Config, RaftCore, SnapshotMark

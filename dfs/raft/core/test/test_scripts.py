@@ -1,7 +1,5 @@
 """The text scripts of ``scripts/`` come out as written: most show one rule each, ``stories/`` a whole story."""
 
-from __future__ import annotations
-
 import difflib
 import sys
 from pathlib import Path

@@ -6,8 +6,6 @@ process finds: without what was not synced, with all of it (a killed process),
 or with a seeded choice of sectors of it (a torn write).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The storage of a member: damage at rest, seen or harmless."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.core.types import HardState

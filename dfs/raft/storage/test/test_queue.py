@@ -1,7 +1,5 @@
 """Writes of the log: their order, and how they are merged while a sync runs."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The storage on the kernel's files."""
 
-from __future__ import annotations
-
 import os
 
 from twisted.trial.unittest import SynchronousTestCase

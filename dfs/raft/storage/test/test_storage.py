@@ -1,7 +1,5 @@
 """The storage of a member: what survives crashes, and what is refused."""
 
-from __future__ import annotations
-
 import random
 
 from attrs import evolve

@@ -3,8 +3,6 @@
 The exit code is 1 where a run finds a violation; each violation is told with the command that repeats it.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -7,8 +7,6 @@ disk, against the entry that had its index and term before.  Log matching follow
 term mean equal bytes and an equal term before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Protocol
 

@@ -8,8 +8,6 @@ its command, a read the length.  So only one order is possible: by these numbers
 is lower than what any client had been told when the operation began; an append must be higher.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from random import Random

@@ -4,8 +4,6 @@ Whole numbers and an insertion number make the order of events the same everywhe
 event that concerns a process that is gone finds that out by itself, from the number of the life it was meant for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Any

@@ -1,7 +1,5 @@
 """A member's disk: what survives, and the writes that may or may not."""
 
-from __future__ import annotations
-
 from attrs import define, field
 
 from dfs.raft.core import Configuration, EntryRead, HardState, LogView, Ready, SnapshotMark

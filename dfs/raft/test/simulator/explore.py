@@ -10,8 +10,6 @@ with the term in which it was known first.
 ``python -m dfs.raft.test.simulator.explore --all`` searches every scope to its end and tells how many states it has.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

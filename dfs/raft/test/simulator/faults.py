@@ -1,7 +1,5 @@
 """Troubles, drawn from the seed: each method is a kind that a plan weighs by its name."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from random import Random

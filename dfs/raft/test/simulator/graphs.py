@@ -13,8 +13,6 @@ Then the group must be safe, and live within TIME_OUTS election time-outs of the
 class of those of 5, each from the founding and led by each of its members at the cut.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

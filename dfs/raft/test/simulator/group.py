@@ -1,7 +1,5 @@
 """A whole run: the group, its clients and troubles, then the heal and what must follow from it."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Callable, Sequence
@@ -30,7 +28,7 @@ CATCH_UP_TIMEOUT_FACTOR = 10
 MAX_MACHINES = 12  # in one run, those that were removed included
 CHUNK = 1000  # events hashed at once
 
-Say = Callable[[str], None]
+type Say = Callable[[str], None]
 
 
 class Group:

@@ -5,8 +5,6 @@ command that comes twice, because its client asked again elsewhere, is executed 
 that, say by a snapshot that leaves the sessions out, executes it twice and differs from the others from there on.
 """
 
-from __future__ import annotations
-
 import json
 from zlib import crc32
 

@@ -5,8 +5,6 @@ flight, one sync at a time; then the messages that had to wait; then ``persisted
 process may die: ``dies_before`` names the step before which it will.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any, Protocol
@@ -58,7 +56,7 @@ class Compaction:
     configuration: bytes
 
 
-Item = Ready | Compaction
+type Item = Ready | Compaction
 
 
 class Executor:

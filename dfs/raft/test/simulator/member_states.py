@@ -6,8 +6,6 @@ real core works out once what an input does to a member, and the search looks it
 Elections skip the pre-vote, and nobody insists on a leader: that only adds behaviours.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """Links between members: delay, loss, doubles, overtaking, and cuts of single directions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 
@@ -13,7 +11,7 @@ from dfs.raft.test.simulator.clock import Clock
 from dfs.raft.test.simulator.plan import NetworkSettings
 
 LATE_SHARE = 0.02
-Packet = tuple[str, str, Message]
+type Packet = tuple[str, str, Message]
 
 
 class Network:

@@ -4,8 +4,6 @@ The settings of a run are extreme on purpose: batches of one, windows of one, ca
 few entries, tiny time-outs.  Rare states are common then, in ever new combinations.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from attrs import evolve, field, frozen

@@ -1,7 +1,5 @@
 """The checks of a run see a product that is broken all the time, faults or not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase

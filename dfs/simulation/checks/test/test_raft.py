@@ -1,7 +1,5 @@
 """What the watch over Raft calls a violation: each property, kept and broken."""
 
-from __future__ import annotations
-
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase

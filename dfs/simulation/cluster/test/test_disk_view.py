@@ -1,7 +1,5 @@
 """Looking at a disk, and the choices of a seed."""
 
-from __future__ import annotations
-
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase

@@ -1,7 +1,5 @@
 """Numbered faults: what is left out does not change what the others draw; and how far rot may go."""
 
-from __future__ import annotations
-
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,7 +1,5 @@
 """The checker of histories accepts what can be explained and nothing else."""
 
-from __future__ import annotations
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.simulation.history.files import ANY, FileHistory, Kind, Operation, Outcome

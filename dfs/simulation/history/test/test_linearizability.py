@@ -1,7 +1,5 @@
 """The search for an order: held to a search that tries every order, and bounded."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from random import Random
 

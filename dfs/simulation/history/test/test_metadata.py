@@ -1,7 +1,5 @@
 """The history of metadata requests accepts what one order explains, and nothing else."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred, fail, succeed

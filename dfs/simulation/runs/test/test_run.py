@@ -1,7 +1,5 @@
 """What a run is named by, and what is told of runs."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 

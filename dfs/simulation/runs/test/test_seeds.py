@@ -1,7 +1,5 @@
 """The whole cluster in one process, on virtual time, by seeds: `dfs sim --seed N` repeats each."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Smaller runs that fail in the same way."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

@@ -1,7 +1,5 @@
 """Several processes that run seeds, told in the order of the seeds."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """What tests of scripted scenarios share."""
 
-from __future__ import annotations
-
 import re
 
 from attrs import evolve

@@ -3,8 +3,6 @@
 The other modules play them, and all others, as a cluster is by default: with small chunks in segments.
 """
 
-from __future__ import annotations
-
 from dfs.simulation.scenarios.test.case import ScenarioCase
 
 

@@ -1,7 +1,5 @@
 """Disks that members share with chunk servers fill up, at the real marks (S21)."""
 
-from __future__ import annotations
-
 from dfs.simulation.scenarios.test.case import ScenarioCase
 
 

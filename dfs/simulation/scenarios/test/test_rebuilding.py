@@ -1,7 +1,5 @@
 """All metadata of a simulated cluster is lost and rebuilt from its chunk servers."""
 
-from __future__ import annotations
-
 from dfs.client.rebuild import rebuild
 from dfs.simulation.scenarios.test.case import ScenarioCase
 

@@ -6,8 +6,6 @@ The values are real: it runs the tests that dfs.simulation.serve.test.test_advic
 takes what their owners read and their servers raise.  Made-up clusters add the variants that those tests do not reach.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """Two simulated hosts and protocols that record what happens to them: what the tests of the network share."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.defer import Deferred

@@ -1,7 +1,5 @@
 """Virtual time: order, cancelling, moving, dead owners, bounded memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.error import AlreadyCalled, AlreadyCancelled

@@ -1,7 +1,5 @@
 """The simulated disk keeps the shared contract, and forgets exactly what was not synced."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from random import Random

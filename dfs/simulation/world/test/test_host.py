@@ -1,7 +1,5 @@
 """Hosts go down and come back; one seed decides everything."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

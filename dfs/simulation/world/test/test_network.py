@@ -1,7 +1,5 @@
 """Twisted's endpoints and transports on the simulated network."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.internet.endpoints import TCP4ClientEndpoint, TCP4ServerEndpoint

@@ -1,7 +1,5 @@
 """The simulated network's faults, and services that live through them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from twisted.application.internet import ClientService, StreamServerEndpointService

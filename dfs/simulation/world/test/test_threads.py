@@ -1,7 +1,5 @@
 """Simulated threads: executors in order, disk costs as delay, silence after a crash."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

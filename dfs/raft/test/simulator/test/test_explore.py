@@ -1,7 +1,5 @@
 """Exhaustive search of small scopes over the real core, each group's state once."""
 
-from __future__ import annotations
-
 import os
 
 from twisted.trial.unittest import SynchronousTestCase

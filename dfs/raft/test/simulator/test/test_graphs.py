@@ -1,7 +1,5 @@
 """Every link graph of three nodes and a sample of those of five has a stable leader where it can have one."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from twisted.trial.unittest import SynchronousTestCase

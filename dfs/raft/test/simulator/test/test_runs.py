@@ -1,7 +1,5 @@
 """Swarms of raft groups: what a seed draws never breaks a property, and is the same every time."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
