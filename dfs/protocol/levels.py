@@ -73,7 +73,10 @@ LEVEL_10 = 10
 """0.8.0: merged appends; partial grants; rules with a star; a Deny for all keys; ended sessions; sealed targets."""
 RUN_LEVEL = LEVEL_10  # small copies and shards are healed in runs
 
-LEVEL = LEVEL_10
+LEVEL_11 = 11
+"""0.9.0: rights have a beginning; public access ends with its folder; a move restarts the age; history of `/`."""
+
+LEVEL = LEVEL_11
 """This program's feature level: no ``Since`` in its messages is higher."""
 
 OLDEST_LEVEL = LEVEL_9
@@ -88,5 +91,6 @@ RELEASE_OF_LEVEL = {
     LEVEL_8: "0.6.0",
     LEVEL_9: "0.7.0",
     LEVEL_10: "0.8.0",
+    LEVEL_11: "0.9.0",
 }
 """The first release of each level, for messages."""
