@@ -7,9 +7,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from dfs.client.errors import DFSError
-from dfs.gateway.console.call import within
 from dfs.gateway.http import Request, Response
-from dfs.gateway.services import Services
+from dfs.gateway.services import Services, within
 from dfs.runtime.locks import Lock, locked
 
 STARTED = "/minio/health/live"  # compose files start their applications by it, so it waits for the first key

@@ -1,8 +1,10 @@
 """The configuration of a gateway, and the parts that S3 and the console share, such as its client of the cluster."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from typing import Any
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from dfs.client import outage_file
@@ -18,12 +20,14 @@ from dfs.gateway.refusals import Refusals
 from dfs.gateway.spool import Spool
 from dfs.health import Health
 from dfs.health.assessment import unreachable
-from dfs.protocol.errors import DFSError
+from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.runtime.address import Networks
+from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
+from dfs.runtime.timeout import deadline
 
 KEY_CHECK_INTERVAL = 1.0  # seconds between two reads of the key file
 _log = Logger()
@@ -165,3 +169,11 @@ class Services:
         if self._client is not None:
             await close_queues(self.runtime.reactor)  # the recipes of what was completed in the names of users
             await self._client.close()
+
+
+async def within[T](services: Services, seconds: float, work: Coroutine[Any, Any, T]) -> T:
+    """Await the work for at most so many seconds.  People wait less long than programs.  Raises Unavailable."""
+    try:
+        return await deadline(Deferred.fromCoroutine(work), seconds, services.runtime.reactor)
+    except DeadlineExceeded:
+        raise Unavailable(f"the cluster gave no answer within {seconds:g} s") from None

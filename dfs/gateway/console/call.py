@@ -2,10 +2,8 @@
 
 import json
 import re
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from typing import Any
-
-from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
 from dfs.client.errors import (
@@ -17,7 +15,6 @@ from dfs.client.errors import (
     PermissionDenied,
     PreconditionFailed,
     QuotaExceeded,
-    Unavailable,
 )
 from dfs.client.folders import under
 from dfs.client.names import check_name
@@ -29,8 +26,6 @@ from dfs.health.layout import Layout
 from dfs.protocol.errors import Advice
 from dfs.runtime.address import is_http_url
 from dfs.runtime.concurrency import gather
-from dfs.runtime.errors import DeadlineExceeded
-from dfs.runtime.timeout import deadline
 
 type Document = dict[str, Any]
 
@@ -168,11 +163,3 @@ def endpoint(services: Services, request: Request) -> str:
         return page
     scheme = request.origin.scheme
     return f"{scheme}://{request.headers.get('host')}" if scheme else ""
-
-
-async def within[T](services: Services, seconds: float, work: Coroutine[Any, Any, T]) -> T:
-    """Await the work for at most so many seconds.  People wait less long than programs.  Raises Unavailable."""
-    try:
-        return await deadline(Deferred.fromCoroutine(work), seconds, services.runtime.reactor)
-    except DeadlineExceeded:
-        raise Unavailable(f"the cluster gave no answer within {seconds:g} s") from None

@@ -16,9 +16,8 @@ from twisted.logger import Logger
 from dfs.client.admin.monitor import Monitor
 from dfs.client.errors import DFSError
 from dfs.gateway.certificate import Certificate
-from dfs.gateway.console.call import within
 from dfs.gateway.http import Exchange
-from dfs.gateway.services import Services
+from dfs.gateway.services import Services, within
 from dfs.gateway.unknown_proxies import UnknownProxies
 from dfs.gateway.upload_waits import UploadWaits
 from dfs.protocol.counters import Durations, RequestCounters

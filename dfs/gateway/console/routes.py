@@ -18,7 +18,7 @@ from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
 from dfs.codec.text import pasted
 from dfs.gateway.console import access, archive, details, files, home, past, search, settings, sharing, sign_on, trash
-from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json, within
+from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json
 from dfs.gateway.console.cluster import backup, growth, health, notifications
 from dfs.gateway.console.https import way_to_https
 from dfs.gateway.console.manual import Manual
@@ -28,7 +28,7 @@ from dfs.gateway.console.tokens import Token
 from dfs.gateway.facts import facts_of
 from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.s3.errors import S3Error, translate
-from dfs.gateway.services import Services
+from dfs.gateway.services import Services, within
 from dfs.gateway.sso.directory import Directory
 from dfs.health import Health, ProblemKind
 from dfs.protocol.messages import Right, is_provider_name

@@ -17,10 +17,9 @@ from attrs import evolve, field, frozen
 from dfs.client.admin.users import principal_of
 from dfs.client.errors import BadRequest, DFSError, PermissionDenied
 from dfs.codec.text import pasted
-from dfs.gateway.console.call import within
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
 from dfs.gateway.http import HttpError, Request
-from dfs.gateway.services import Services
+from dfs.gateway.services import Services, within
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages.users import ADMIN, MAX_ENDED_TOKENS, EndedToken
 from dfs.protocol.rights.evaluation import Principal

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from attrs import asdict, evolve
 
 from dfs.client.errors import PermissionDenied
-from dfs.gateway.console.call import Call, Document, argument, message_of, within
+from dfs.gateway.console.call import Call, Document, argument, message_of
 from dfs.gateway.http import HttpError, parse_query
-from dfs.gateway.services import Services
+from dfs.gateway.services import Services, within
 from dfs.gateway.sso import flows
 from dfs.gateway.sso.directory import Directory
 from dfs.protocol import messages as m

@@ -3,11 +3,10 @@
 import json
 from base64 import b64decode
 
-from dfs.gateway.console.call import within
 from dfs.gateway.http import Request, Response
 from dfs.gateway.minio.cluster import is_online
 from dfs.gateway.probes import COUNT_TIMEOUT, PROBE_TIMEOUT, CachedProbe
-from dfs.gateway.services import Services
+from dfs.gateway.services import Services, within
 from dfs.health import Health
 from dfs.protocol.errors import DFSError, PermissionDenied
 

@@ -11,12 +11,11 @@ from twisted.logger import Logger
 from dfs.client.admin.notify import label
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.events.sender import Connect, Sender
-from dfs.gateway.console.call import within
 from dfs.gateway.notify import delivery
 from dfs.gateway.notify.all_clears import AllClearFile, from_shared, to_share
 from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import OUTAGE, Notice, Problems
-from dfs.gateway.services import Services
+from dfs.gateway.services import Services, within
 from dfs.health import Health, Problem, ProblemKind, Tone
 from dfs.health.words import sentence_of
 from dfs.protocol import messages as m

@@ -15,12 +15,12 @@ from dfs.client.admin.status import best_view
 from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client
-from dfs.gateway.console.call import Call, Document, argument, within
+from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.console.cluster import disks, picture
 from dfs.gateway.console.cluster.events import lately
 from dfs.gateway.console.sessions import Signer
 from dfs.gateway.http import HttpError
-from dfs.gateway.services import Services
+from dfs.gateway.services import Services, within
 from dfs.health import Advice, Health, Tone, Verdict
 from dfs.health.advice import needs_owner
 from dfs.health.capacity import room_sentences
