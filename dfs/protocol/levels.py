@@ -79,7 +79,7 @@ LEVEL_11 = 11
 LEVEL = LEVEL_11
 """This program's feature level: no ``Since`` in its messages is higher."""
 
-OLDEST_LEVEL = LEVEL_9
+OLDEST_LEVEL = LEVEL_10
 """The floor: Hello refuses every peer of a lower level, server or client.  See doc/adr/floor.md."""
 
 RELEASE_OF_LEVEL = {

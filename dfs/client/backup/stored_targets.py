@@ -4,7 +4,6 @@ command and the console only show what these calls return.
 
 import os
 from collections.abc import Callable, Collection, Iterable
-from contextlib import suppress
 from urllib.parse import urlsplit
 
 from attrs import evolve, field, frozen
@@ -17,7 +16,7 @@ from dfs.client.past.history import milliseconds
 from dfs.client.results import MirrorSetUp, TargetTest
 from dfs.health.words import shell_word
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, FileExists, Unavailable, UnknownRequest, VersionMismatch, error_of
+from dfs.protocol.errors import BadRequest, FileExists, Unavailable, error_of
 from dfs.runtime.concurrency import pause
 from dfs.runtime.units import format_size
 lazy from dfs.protocol.security.backup_keys import BackupKey, chosen_key
@@ -263,8 +262,7 @@ class MirrorTargets(MirrorRecords):
 
     async def _accept_for_new_target(self, name: str, encrypt: bool, history: bool) -> None:
         if not (encrypt and history):
-            with suppress(UnknownRequest, VersionMismatch):  # the status asks again once all servers are upgraded
-                await self.accept(name, plain=not encrypt, no_history=not history)
+            await self.accept(name, plain=not encrypt, no_history=not history)
 
     async def target(self, name: str) -> Target | None:
         """The stored target of a mirror without its secret, or None if it has none.  Raises FileNotFound."""

@@ -16,7 +16,7 @@ from dfs.client.parts.recipes import RecipeQueue
 from dfs.client.remote_file import RemoteFile
 from dfs.client.small.requests import SharedRequests
 from dfs.client.upload_route import Uploadable
-from dfs.protocol.errors import DFSError, FileNotFound, UnknownRequest
+from dfs.protocol.errors import DFSError, FileNotFound
 from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.messages import MergePlan, MultipartUpload, PlanMerge
 from dfs.protocol.messages.merges import MERGED_PART
@@ -75,9 +75,6 @@ class Merges:
         try:
             plan = await self._requests.context.ask(PlanMerge(name), object)
         except FileNotFound:
-            return None
-        except UnknownRequest:  # the leader is of the former release
-            self._pause(name)
             return None
         return plan if isinstance(plan, MergePlan) else None
 

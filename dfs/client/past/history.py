@@ -22,7 +22,6 @@ from dfs.protocol.errors import (
     FileNotFound,
     HistoryGone,
     Locked,
-    UnknownRequest,
 )
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import FolderRemoval, HistorySettings, Schedule, top_folder
@@ -158,10 +157,7 @@ class History:
         found: list[m.FormerFile] = []
         while len(found) < count:
             request = m.ListFormer(name, found[-1].until if found else 0, newest=min(count - len(found), PAGE_SIZE))
-            try:
-                page = await self._context.ask(request, m.FormerPage)
-            except UnknownRequest:  # a server of 0.7.0 lists only from the oldest
-                return [each async for each in self.former(name)]
+            page = await self._context.ask(request, m.FormerPage)
             if not page.files:
                 break
             found += page.files

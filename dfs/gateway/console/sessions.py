@@ -20,7 +20,6 @@ from dfs.codec.text import pasted
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services, within
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages.users import ADMIN, MAX_ENDED_TOKENS, EndedToken
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import Login, is_chosen, signing_key
@@ -198,10 +197,7 @@ class Sessions:
         scope = token.access_key, token.day
         if known := self._seen.get(scope):  # or an outage would bring the token back
             self._seen[scope] = evolve(known, ended=(*known.ended[-MAX_ENDED_TOKENS:], token.id))
-        try:
-            await within(self._services, 2 * CLUSTER_TIMEOUT, record())
-        except UnknownRequest:
-            raise BadRequest("ending a session or a link needs dfs 0.8.0 on all metadata servers") from None
+        await within(self._services, 2 * CLUSTER_TIMEOUT, record())
 
     async def end_link(self, text: str, by: Signer) -> None:
         """End a shared link.  Only the user who made it and admins may."""

@@ -28,17 +28,15 @@ async def _top_folders(client: Client, prefix: str, after: str, wanted: int) -> 
 
     :param wanted: the size of the first page.  Later pages grow, because the user may see few of the folders.
     """
+    if "/" in prefix:  # no bucket has such a name
+        return
     page = VersionPage((), (), True, after, None)
     while page.more:
         wanted = min(wanted, MAX_PAGE)
         page = await client.versions.page(prefix, delimiter="/", after=page.after, after_id=page.after_id, limit=wanted)
         wanted *= 2
-        if len(page.created_ms) == len(page.folders):
-            for pair in zip(page.folders, page.created_ms, strict=True):
-                yield pair
-        elif "/" not in prefix:  # a server of 0.7.0 does not list the times
-            for folder in page.folders:
-                yield folder, (await client.folders.info(folder)).created_ms
+        for pair in zip(page.folders, page.created_ms, strict=True):
+            yield pair
 
 
 async def list_buckets(call: Call) -> Response:

@@ -8,9 +8,7 @@ from dfs.client.s3_formats.s3_metadata import tags_of
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX
 from dfs.gateway.test.test_rights import ANN, RightsCase
-from dfs.metaserver.cluster.roster import Roster
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
-from dfs.protocol.levels import LEVEL_9, LEVEL_10
 from dfs.protocol.messages import Source
 from dfs.protocol.security.partial_grants import window_of
 from dfs.protocol.values import Properties
@@ -99,20 +97,6 @@ class ExcerptTests(RightsCase):
         self.assertEqual(window_of(chunk.grant, 0), (7, 7 + len(EXCERPT)))
         self.assertEqual(self.do(fs.read("open/a")), EXCERPT)
         self.assertEqual(s3.get_object(Bucket="open", Key="a")["Body"].read(), EXCERPT)
-
-    def test_chunk_server_of_the_last_release(self):
-        """It would refuse a partial grant, so its chunks get whole ones until it is upgraded."""
-        self.do(self.fs.copy(Source("box/whole", offset=7), "open/a"))
-        self.ann(statement("GetObject", "open/*"))
-        fs = self.direct(self.login)
-        locate = Roster.locate
-        for level, start in (LEVEL_9, 0), (LEVEL_10, 7):
-            self.patch(
-                Roster, "locate", lambda roster, node, peer, at=level: locate(roster, node, evolve(peer, level=at))
-            )
-            self.cluster.world.run_until(self.cluster.sleep(2), 10)  # for the next heartbeats
-            (chunk,) = self.do(fs.chunks(self.do(fs.stat("open/a"))))
-            self.assertEqual(window_of(chunk.grant, 0).start, start)
 
     def test_properties(self):
         """An excerpt has those of its source, except the ones that describe the source's bytes."""

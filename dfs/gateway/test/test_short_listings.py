@@ -1,12 +1,8 @@
-"""The listings that read only what they show give the same as the whole ones, also from a server of 0.7.0."""
+"""The listings that read only what they show give the same as the whole ones."""
 
-from attrs import evolve
-
-from dfs.client.context import Context
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.metaserver.tables import history
-from dfs.protocol.errors import BadRequest, UnknownRequest
-from dfs.protocol.messages import ListFormer, VersionPage
+from dfs.protocol.errors import BadRequest
 from dfs.protocol.values import MAX_NAME, MAX_PROPERTIES
 from dfs.test.marks import slow
 
@@ -16,17 +12,6 @@ class ShortListingTests(GatewayCase):
     def store(self, name):
         self.cluster.world.run(1.0)
         self.cluster.run(self.fs.upload(b"", name, replace=True))
-
-    def answer_as_last_release(self):
-        ask = Context.ask
-
-        async def ask_older(context, request, kind):
-            if isinstance(request, ListFormer) and request.newest:
-                raise UnknownRequest("the metadata servers are of an older version")
-            answer = await ask(context, request, kind)
-            return evolve(answer, created_ms=()) if kind is VersionPage else answer
-
-        self.patch(Context, "ask", ask_older)
 
     def test_newest_versions(self):
         """With a limit, the versions of a name are the beginning of its whole list."""
@@ -46,8 +31,6 @@ class ShortListingTests(GatewayCase):
         for limit in range(1, 11):
             self.assertEqual(run(self.fs.history.versions("box/a", limit=limit)), whole[:limit])
         self.assertRaises(BadRequest, run, self.fs.history.versions("box/a", limit=0))
-        self.answer_as_last_release()
-        self.assertEqual(run(self.fs.history.versions("box/a", limit=3)), whole[:3])
 
     def test_buckets(self):
         """ListBuckets gives each bucket with its own time, in pages too.  One that has only a delete marker counts."""
@@ -64,6 +47,4 @@ class ShortListingTests(GatewayCase):
             token = answer.get("ContinuationToken")
             return found | (listed(MaxBuckets=1, ContinuationToken=token) if token else {})
 
-        self.assertEqual([listed(), listed(MaxBuckets=1)], [times, times])
-        self.answer_as_last_release()
         self.assertEqual([listed(), listed(MaxBuckets=1)], [times, times])

@@ -95,12 +95,11 @@ class SessionGrants:
         :param ranges: to which the grants are limited, in the order of the answer's extents.
         """
         keys = self._services.keys
-        outdated = self._services.roster.outdated
         limits = chain(ranges, repeat(None))
 
         def granted(chunks: tuple[Any, ...], file_id: FileId, limit: GrantedRange | None = None) -> tuple[Any, ...]:
             expires_ms = self._now_ms() + READ_VALID_MS
-            if limit is None or (outdated and any(each.node in outdated for chunk in chunks for each in chunk.holders)):
+            if limit is None:
                 grant = keys.sign_read(session, file_id, expires_ms)
             else:
                 grant = keys.sign_partial_read(session, file_id, expires_ms, limit)

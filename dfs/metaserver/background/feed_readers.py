@@ -10,7 +10,6 @@ from dfs.metaserver.tables.clock import age_ms
 from dfs.metaserver.tables.mirrors import failing_since, list_mirrors
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.subscriptions import Progress
-from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.messages import ProblemKind, RemovableState
 from dfs.protocol.messages.events import LOSS_SHOWN_MS
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, RESTORED, MirrorLag, waiting
@@ -28,9 +27,9 @@ async def round(leader: Leader) -> bool:
     targets = await leader.feed_progress.read_stale()
     if leader.active:
         failing_ms = {name: age_ms(stamp, leader.now_ms()) for name, stamp in failures.items()}
-        alarms = {each.mirror.name: _alarm(each, failing_ms.get(each.mirror.name, 0)) for each in mirrors}
-        if leader.feature_level.has(LEVEL_10):  # before that, an acceptance could not be stored
-            alarms = {each.mirror.name: alarms[each.mirror.name] or _unsafe(each) for each in mirrors}
+        alarms = {
+            each.mirror.name: _alarm(each, failing_ms.get(each.mirror.name, 0)) or _unsafe(each) for each in mirrors
+        }
         found = {name: alarm for name, alarm in alarms.items() if alarm}
         services.alarms.replace(ProblemKind.MIRROR, found, {each.mirror.name: each.mirror.folder for each in mirrors})
         _update_target_alarms(leader, targets)

@@ -6,7 +6,6 @@ from dfs.metaserver.access.user_keys import UserKeys, reseal_notify_targets
 from dfs.metaserver.apply.commands import ReplaceKey, ResealTarget
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.mirrors import stored_targets
-from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.messages import Done
 
 
@@ -14,8 +13,7 @@ async def round(leader: Leader) -> bool:
     services = leader.services
     if len(services.keys.secrets) > 1:
         await _reseal_targets(leader)
-    if leader.feature_level.has(LEVEL_10):
-        await reseal_notify_targets(leader)
+    await reseal_notify_targets(leader)
 
     accounts = services.machine.accounts
     now_ms = services.wall_ms()

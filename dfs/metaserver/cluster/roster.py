@@ -17,7 +17,6 @@ from dfs.metaserver.placement.racks import place_of
 from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, Heartbeat, Register, ReportHealth
 from dfs.protocol.messages.keys import RingHolder
@@ -61,7 +60,6 @@ class ChunkServerEntry:
     clients: int = 0
     client_rate: int = 0
     ring: int = 0
-    level: int = 0
     disk: DiskInfo | None = None
 
     @property
@@ -105,7 +103,6 @@ class Roster:
     :ivar bad_paths: by reporter and node, the rate of a BadPath.
     :ivar slow: the nodes that count as slow by these reports.
     :ivar slow_disks: the nodes that count as slow by their sync times (dfs.metaserver.cluster.slow_disks).
-    :ivar outdated: the names of the nodes that last spoke as 0.7.0, which knows no partial grants.
     """
 
     def __init__(self, suspect_after: float, watermarks: WatermarksOf = watermarks_of) -> None:
@@ -122,7 +119,6 @@ class Roster:
         self._in_maintenance: set[int] = set()
         self.bad_paths: dict[int, dict[int, int]] = {}
         self.slow: set[int] = set()
-        self.outdated: set[str] = set()
         self.slow_disks: frozenset[int] = frozenset()
 
     def __contains__(self, number: object) -> bool:
@@ -147,19 +143,9 @@ class Roster:
             raise Forbidden(f"{peer.name} sent a report for another node's folder")
 
     def locate(self, number: int, peer: PeerInfo) -> None:
-        """Note from where a node has connected, and as which release."""
+        """Note from where a node has connected."""
         if entry := self._entries.get(number):
-            entry.level = peer.level
             self.distances.note(number, peer, entry.record.rack)
-            if peer.level < LEVEL_10:
-                self.outdated.add(entry.record.name)
-            else:
-                self.outdated.discard(entry.record.name)
-
-    def has_level(self, number: int, level: int) -> bool:
-        """Whether a node had at least this feature level at its last heartbeat."""
-        entry = self._entries.get(number)
-        return entry is not None and entry.level >= level
 
     def recorded(self, number: int, record: NodeRecord, life: NodeAdminRecord | None = None) -> None:
         """Update a node's entry from its records in the tables."""

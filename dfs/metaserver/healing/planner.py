@@ -88,7 +88,6 @@ class Planner:
     :ivar on_surplus: called with each chunk of which more replicas stay than are wanted.
     :ivar on_unplaceable: called once with each chunk for which there is no place, and why.
     :ivar on_lost: called whenever a chunk is found to have no live copy.
-    :ivar knows_runs: tells whether a node's release can take part in a run.
     :ivar balance: how full the nodes are, while rebalancing is on.
     :ivar has_more: the last call of plan ended before it had tried everything, and the next one may begin something.
     :ivar planned: when that was.
@@ -132,7 +131,6 @@ class Planner:
         self.on_surplus: Callable[[Key], None] = lambda key: None
         self.on_unplaceable: Callable[[ChunkCopies, str], None] = lambda chunk, reason: None
         self.on_lost: Callable[[ChunkCopies], None] = lambda chunk: None
-        self.knows_runs: Callable[[int], bool] = lambda node: False
 
     # ---- what happened
 
@@ -454,8 +452,7 @@ class Planner:
         return any((chunk.file_id, index) in self._pending for index in chunk.siblings)
 
     def _may_lead_run(self, copy: Copy) -> bool:
-        is_known = self.knows_runs(copy.source) and self.knows_runs(copy.target)
-        return is_known and is_small(copy.chunk) and not copy.is_restore
+        return is_small(copy.chunk) and not copy.is_restore
 
     def _begin_run(self, first: Copy, now: float) -> list[Copy]:
         """Begin a copy, and those of the small chunks of the same urgency that can go the same way."""

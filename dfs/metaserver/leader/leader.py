@@ -54,7 +54,6 @@ from dfs.metaserver.tables import conversions, expiry, import_notes, queries, sc
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
-from dfs.protocol.levels import RUN_LEVEL
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import is_news
@@ -155,7 +154,6 @@ class Leader:
         self.repair_planner.on_surplus = self.trims.offer
         self.repair_planner.on_unplaceable = self._unplaceable
         self.repair_planner.on_lost = self._offer_for_salvage
-        self.repair_planner.knows_runs = lambda node: roster.has_level(node, RUN_LEVEL)
 
         self.kept_walk = Cached(services.database, walks.read_conversions_walk)
         self.walk_rest = Rest()

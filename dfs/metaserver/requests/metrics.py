@@ -14,18 +14,15 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import Busy
-from dfs.protocol.levels import OLDEST_LEVEL
 from dfs.protocol.messages import (
     CopyRoute,
     Done,
-    GetGatewayLevel,
     GetMetrics,
     GetOverview,
     MetaMetrics,
     Overview,
     ProblemKind,
     ReportGateway,
-    Understood,
 )
 from dfs.protocol.messages.metrics import IDLE_REPORT_INTERVAL, MAX_GATEWAYS, MAX_PROXIES, REPORT_INTERVAL, GatewayInfo
 from dfs.protocol.messages.trends import SPACE_HOURS, GetTrends, RecordSpace, SpaceSample, Trends
@@ -103,10 +100,6 @@ class MetricsRequests:
             self._beside_disks.discard(report.name)
         self.gateways()  # for the alarms of this report, since the next one may be seconds away
         return Done()
-
-    async def gateway_level(self, _: GetGatewayLevel) -> Understood:
-        """Tell a gateway of 0.7.0 a feature level that all gateways have.  Later ones do not ask."""
-        return Understood(OLDEST_LEVEL)
 
     def _has_disks(self, gateway: str) -> bool:
         """Whether a gateway's machine has a chunk server.  A gateway's name has no brackets around an IPv6 address."""

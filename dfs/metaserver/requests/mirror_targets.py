@@ -18,7 +18,6 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
@@ -59,7 +58,6 @@ class MirrorTargetRequests:
 
     async def add_disk(self, request: m.AddMirrorDisk, user: Principal) -> m.Mirror:
         leader = self._leading()
-        await leader.feature_level.require(LEVEL_10)  # an older runner takes the other mirror's disk for an error
         new, record = await self._database.read(mirror_turns.pattern_of, request.like, request.target)
         await check_new_mirror(leader, new, user)
         details = record.details

@@ -15,7 +15,6 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import merges, multipart, schema
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
-from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.messages.recipes import RECIPE_ROWS
 from dfs.protocol.messages.rights import GET
 from dfs.protocol.rights.evaluation import Principal
@@ -65,8 +64,9 @@ class MultipartRequests:
         return await self._database.read(multipart.next_recipe, request.name)
 
     async def plan_merge(self, request: m.PlanMerge, user: Principal) -> m.MergePlan | m.Done:
-        """Plan a merge, if all members can apply one, and the writer may read the file."""
-        if not self._leading().feature_level.has(LEVEL_10) or not user.allows(GET, request.name):
+        """Plan a merge, if the writer may read the file."""
+        self._leading()
+        if not user.allows(GET, request.name):
             return m.Done()
         if not isinstance(await self._database.read(merges.plan, request.name), m.MergePlan):
             return m.Done()  # as for most appends, without a look at each disk

@@ -18,7 +18,6 @@ from dfs.metaserver.tables import subscriptions
 from dfs.protocol import messages as m
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
 SENDER_SILENCE = 15.0
@@ -86,10 +85,8 @@ class NotifyRequests:
                 "add a webhook instead, or log in with `dfs login --key-file FILE`",
             )
 
-        target = evolve(request.target, sealed=b"")
-        if leader.feature_level.has(LEVEL_10):
-            await reseal_notify_targets(leader)  # the rule finds a target by its sealed form, so all need the same key
-            target = self._keys.seal_notify_target(target)
+        await reseal_notify_targets(leader)  # the rule finds a target by its sealed form, so all need the same key
+        target = self._keys.seal_notify_target(evolve(request.target, sealed=b""))
         return await self._services.database.propose(evolve(request, target=target), m.Done)
 
     async def get(self, request: m.GetNotifications) -> m.Notifications:

@@ -44,10 +44,6 @@ class PolicyRequests:
         is_behind = len(state.waiting) > MAX_BACKLOG
         return m.FolderPolicy(found.folder, found.policy, is_behind, large, fast_shards=True, reserves_parts=True)
 
-    async def use_fast_shards(self, request: m.UseFastShards) -> m.Done:
-        """Answer `dfs redundancy --fast-shards` of 0.7.0.  New shards are always fast, so nothing changes."""
-        return m.Done()
-
     async def set(self, request: m.SetPolicy) -> m.Done:
         """Set a folder's redundancy policy.  Raises BadRequest for too few disks or too little free space."""
         leader = self._leading()

@@ -27,7 +27,6 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, NotReady, Unavailable, UploadGone
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.limits import MAX_PLACEMENTS
 from dfs.protocol.messages import (
     Done,
@@ -49,11 +48,11 @@ from dfs.protocol.values import (
 )
 
 
-def _must_keep_trash(leader: Leader, user: Principal) -> bool:
+def _must_keep_trash(user: Principal) -> bool:
     """Whether this user's delete by id must leave a file in the trash alone.  The log's rule enforces it, because the
     file may reach the trash after the rights were checked: a batch can name it twice.
     """
-    return not user.admin and leader.feature_level.has(LEVEL_10)
+    return not user.admin
 
 
 class UploadRequests:
@@ -172,7 +171,7 @@ class UploadRequests:
 
     async def delete(self, request: m.DeleteFile, user: Principal) -> FileInfo:
         leader = self._leading()
-        if request.file_id and _must_keep_trash(leader, user):
+        if request.file_id and _must_keep_trash(user):
             request = evolve(request, keeps_trash=True)
         async with purging.with_stand_ins(self._database, [request.file_id]):
             file = await self._database.propose(request, FileInfo)
@@ -193,7 +192,7 @@ class UploadRequests:
 
     async def delete_batch(self, request: m.DeleteFiles, user: Principal) -> FilesDeleted:
         leader = self._leading()
-        if any(each.file_id for each in request.files) and _must_keep_trash(leader, user):
+        if any(each.file_id for each in request.files) and _must_keep_trash(user):
             request = evolve(request, keeps_trash=True)
         async with purging.with_stand_ins(self._database, [each.file_id for each in request.files]):
             deleted = await self._database.propose(request, FilesDeleted)

@@ -23,7 +23,6 @@ from dfs.metaserver.tables.records import KeyRecord
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied
-from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.messages.permits import POLICY_PAGE
 from dfs.protocol.messages.users import FORMER_MAX_KEYS, GROUP_PAGE, MAX_ACCOUNTS
 from dfs.protocol.rights.evaluation import Principal
@@ -101,14 +100,13 @@ class UserRequests:
         return await self._database.propose(request, m.Done)
 
     async def add_key(self, request: m.AddKey, user: Principal) -> m.NewKey:
-        leader = self._leading()
+        self._leading()
         if request.chosen is not None:
             check_chosen(request.chosen)
         _check_statements(request)
         settings = request.settings
         key = self._keys.new(request.lifetime_ms, request.chosen, settings)
-        if leader.feature_level.has(LEVEL_10):
-            key = evolve(key, made_by=own_keys.maker(self._services.machine.accounts, user.name, request.user.name))
+        key = evolve(key, made_by=own_keys.maker(self._services.machine.accounts, user.name, request.user.name))
         command = commands.filled(commands.AddKey, request, key=key, own_policy=settings.own_policy)
         key = await self._database.propose(command, KeyRecord)
         return m.NewKey(key.info.number, self._keys.unseal(key))

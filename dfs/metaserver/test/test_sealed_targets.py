@@ -3,8 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.admin.keys import Rotation
-from dfs.metaserver.cluster.feature_level import FeatureLevel
-from dfs.protocol.levels import LEVEL_10
+from dfs.metaserver.access.user_keys import UserKeys
 from dfs.protocol.messages import NotifyTarget
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.cluster.inspection import machine_of
@@ -57,8 +56,7 @@ class SealedTargetTests(SynchronousTestCase):
     @slow
     def test_upgrade_and_rotation(self):
         """Targets of an earlier release get sealed, and outlive the cluster key that sealed them."""
-        has = FeatureLevel.has
-        older = self.patch(FeatureLevel, "has", lambda known, level: level < LEVEL_10 and has(known, level))
+        older = self.patch(UserKeys, "seal_notify_target", lambda _, target: target)
         self.add()
         older.restore()
         for step in Rotation.rotate, Rotation.retire:

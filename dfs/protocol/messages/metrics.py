@@ -128,11 +128,6 @@ class GatewayInfo:
 
 
 @record
-class GetGatewayLevel:
-    """Ask the leader for a feature level that all gateways have.  A leader below level 9 does not know the request."""
-
-
-@record
 class GetMetrics:
     """Ask for a server's counters.  Any metadata server answers for itself."""
 

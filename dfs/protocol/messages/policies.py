@@ -39,11 +39,6 @@ class FolderPolicy:
 
 
 @record
-class UseFastShards:
-    """Switch the cluster to giving new shards a fast hash in place of a SHA-256.  It cannot be taken back."""
-
-
-@record
 class SetPolicy:
     """Set the redundancy policy of a top folder, or remove it.  The leader then converts the stored files."""
 
@@ -88,7 +83,7 @@ class Coding:
     :ivar exposed_bytes: those of ``waiting_bytes`` that survive fewer lost disks than their folder asks for.
     :ivar excess_bytes: of the stored files, about so many would not fit in the scheme that was asked about.
     :ivar advice: what else to do before that scheme is set, or "".  Only servers of format 3 give any.
-    :ivar offers_fast_shards: only 0.7.0 sets and reads it.  It keeps its place.
+    :ivar offers_fast_shards: is always False, and only keeps its place.
     """
 
     machines: Annotated[tuple[U16, ...], AtMost(MAX_CHUNK_SERVERS)]

@@ -1,6 +1,6 @@
 """Partial grants: read grants that open only one range of a content (doc/adr/partial-grants.md).
 
-A client of 0.7.0 carries nothing but a ReadGrant's two fields to the chunk server, so the range lies within those:
+The range lies within the two fields of a ReadGrant, so a client carries it to the chunk server like any other grant:
 
 ``expires_ms``   has the bit PARTIAL set
 ``mac``          start (6 bytes), end (6), the content's chunk size (4), and the first half of the MAC (16)

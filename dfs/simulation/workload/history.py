@@ -123,7 +123,7 @@ class HistoryChanges:
         """Change the default of all buckets, or have this one inherit it."""
         if dice.chance(0.4):
             await files.history.use_default(folder, schedules=folder != LOCKED)
-        elif (await files.folders.info(folder)).default_history is not None:  # else a server is of an earlier release
+        else:
             schedules = dice.pick([[], [Schedule(3000, 1)], [Schedule(3000, 3)]])
             await files.history.configure("/", keep=dice.pick([0.0, 2.0, 3600.0]), schedules=schedules)
 

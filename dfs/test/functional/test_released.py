@@ -20,9 +20,10 @@ from dfs.test.functional.cluster import RealClusterCase
 from dfs.test.pieces import ROOT
 
 ARCHIVES = Path(__file__).parent.parent / "released"
-PREVIOUS_RELEASE = "6b409b67"
+PREVIOUS_RELEASE = "e46bc7b4"
 RELEASE_0_5_0 = "4d5e49e9"
 RELEASE_0_6_0 = "119efbed"
+RELEASE_0_7_0 = "6b409b67"
 SUMS = (ARCHIVES / "d9dc498" / "sums").read_text(encoding="utf-8")
 
 DIGESTS = """

@@ -19,11 +19,12 @@ from botocore.exceptions import ClientError
 from dfs.cli.cluster.config import claim
 from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.served import ServeCase
-from dfs.test.functional.test_released import PREVIOUS_RELEASE, RELEASE_0_6_0, released_command, unpack
+from dfs.test.functional.test_released import PREVIOUS_RELEASE, RELEASE_0_7_0, released_command, unpack
 
 APPLICATION = {"access_key_id": "APPKEY0123456789", "secret_access_key": "app-secret-0123456789"}
 ANNA = {"access_key_id": "anna", "secret_access_key": "anna-secret-0123456789"}
 CLEO = {"access_key_id": "cleo", "secret_access_key": "cleo-secret-0123456789"}
+READER = {"access_key_id": "READERKEY0123456", "secret_access_key": "reader-secret-0123456789"}
 EVENT_PORT = 9191  # of the target for bucket events that the disks of 119efbed and later name
 FAR_SITE_CLAIM = 9192  # nothing listens there; the claim stands for the addresses that the disks of 0.7.0 name
 
@@ -307,7 +308,7 @@ class SeventhReleaseSiteTests(SixthReleaseSiteTests):
     commit = "6b409b67"
 
     def test_released_commands(self):
-        """The command of 0.7.0 stores and reads in the upgraded cluster.  That of 0.6.0 is told what to upgrade."""
+        """The command of 0.8.0 stores and reads in the upgraded cluster.  That of 0.7.0 is told what to upgrade."""
         disks = self.unpack("sqlite-plain")
         self.dir = disks[0]
         self.serve_as_found(1, ["--existing", *disks])
@@ -315,10 +316,9 @@ class SeventhReleaseSiteTests(SixthReleaseSiteTests):
         with released_command(self, PREVIOUS_RELEASE):
             self.upload(path, "data/by-old-command")
             self.assert_same("data/by-old-command", path)
-            self.dfs("redundancy", "--fast-shards", "--yes")
-        with released_command(self, RELEASE_0_6_0):
+        with released_command(self, RELEASE_0_7_0):
             refusal = self.dfs("ls", code=1)
-        self.assertIn("this client runs dfs 0.6.0 and needs an upgrade to 0.7.0 or later", refusal)
+        self.assertIn("this client runs dfs 0.7.0 and needs an upgrade to 0.8.0 or later", refusal)
         self.assertIn("upgrade dfs on this machine", refusal)
 
     def test_plain_folder(self):
@@ -488,6 +488,58 @@ class EighthReleaseTests(DisksCase):
         self.assertEqual(error.response["Error"]["Code"], "AccessDenied")
 
 
+ATTRIBUTE_AND_LINK = """
+import sys
+from dfs.client import blocking
+from dfs.mount.xattrs import attributes_of
+from dfs.protocol.values import LINK
+with blocking.connect(sys.argv[1]) as fs:
+    print(attributes_of(fs.stat("drive/edited").properties), fs.stat("drive/link").properties.get(LINK))
+"""
+
+
+class EighthReleaseSiteTests(SixthReleaseSiteTests):
+    """A site of 0.8.0 passes the tests of the sixth release, and has what a network drive stores.  Only its archive
+    with Berkeley DB is kept."""
+
+    commit = "e46bc7b4"
+    test_sqlite = test_backup_alone_with_sqlite = test_second_site = None
+
+    def test_folders(self):
+        """A new cluster gets files and users from the plain backup in a folder, and another from the encrypted one."""
+        unpack(self, self.commit, "berkeleydb-encrypted")
+        self.is_encrypted = True
+        for host, folder in enumerate(("usb", "sealed"), start=1):
+            self.environment["XDG_CONFIG_HOME"] = os.path.join(self.folder, f"config-{host}")
+            (self.dir,) = self.disks(f"new-{host}")
+            self.serve(host, [self.dir])
+            restore = ["mirror", "restore", os.path.join(self.folder, "c", folder), "--all"]
+            self.dfs(*restore, "--backup-key", "c/backup.key")
+            self.check_drive(self.large_content()[0])
+            self.assertIn("cleo", self.dfs("user", "list"))
+
+    def check_files(self, content, middle):
+        super().check_files(content, middle)
+        self.check_drive(content)
+        self.assertTrue(self.dfs("cat", "--at", "unedited", "drive/edited") == 2 * content)
+        self.assertIn("3000", self.dfs("history", "show", "later/"))
+        self.assertIn("sealed", self.dfs("mirror", "list"))
+
+    def check_drive(self, content):
+        self.assertTrue(self.dfs("cat", "drive/edited") == f"{content[:100_000]}EDIT{content[100_004:]}{content}")
+        log = "".join(f"{number}\n" for number in range(60))
+        self.assertEqual(self.dfs("cat", "drive/log", "drive/renamed", "later/kept"), f"{log}one\ntwo\n")
+        found = self.python(ATTRIBUTE_AND_LINK, self.meta_addresses())
+        self.assertEqual(found.strip(), "{b'user.tag': b'red\\x00'} edited")
+
+    def check_s3(self, url):
+        super().check_s3(url)
+        reader = self.s3(url, READER)
+        self.assertEqual(reader.get_object(Bucket="closed", Key="plain")["Body"].read(), b"one\n")
+        error = self.assertRaises(ClientError, reader.get_object, Bucket="closed", Key="secret")
+        self.assertEqual(error.response["Error"]["Code"], "AccessDenied")
+
+
 def contents(disks):
     return {path: path.read_bytes() for disk in disks for path in Path(disk).rglob("*") if path.is_file()}
 
@@ -517,20 +569,20 @@ class FloorTests(ServeCase):
         self.dfs("fsck", "--deep")
 
     def test_machine_just_below_the_floor(self):
-        """A machine of 0.6.0 is too old as well, although its folders have passed the check of that release."""
+        """A machine of 0.7.0 is too old as well, although its folders have passed the check of that release."""
         one, two = self.disks("a", "b"), self.disks("c")
-        with released_command(self, RELEASE_0_6_0):
+        with released_command(self, RELEASE_0_7_0):
             first = self.serve(1, one)
             self.serve(2, two, "--join", self.document("invite")["invitation"])
             self.until(lambda: len(self.seats()) == 3, "three members")
             self.power_off(first)
             self.power_off(self.serve(1, one))
-        self.assertEqual({path.read_text() for path in Path(one[0]).rglob("floor")}, {"7\n"})
+        self.assertEqual({path.read_text() for path in Path(one[0]).rglob("floor")}, {"8\n"})
 
         before = contents(one)
         refused = self.run_dfs("serve", "--address", self.address(1), *one)
         self.assertEqual(refused.returncode, 2)
-        self.assertRegex(refused.stderr.decode(), "(?s)runs dfs 0.6.0.*first install 0.7.0")
+        self.assertRegex(refused.stderr.decode(), "(?s)runs dfs 0.7.0.*first install 0.8.0")
         self.assertTrue(contents(one) == before)
 
     def test_machines_of_the_third_release(self):

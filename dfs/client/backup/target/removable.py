@@ -22,7 +22,6 @@ from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest, DFSError, PermissionDenied
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.file_systems import Durability, is_within, risk_of
-from dfs.protocol.errors import UnknownRequest, VersionMismatch
 from dfs.protocol.messages import DiskInfo, Mirror, MirrorTarget, RemovableState
 from dfs.runtime.concurrency import pause
 from dfs.runtime.disk_names import DISK_FILE
@@ -56,8 +55,7 @@ async def prepare(setup: Setup, client: BaseClient, path: str, is_trial: bool = 
 
 async def note_shared_disk(client: BaseClient, name: str, location: Location) -> None:
     """Tell the cluster whether a mirror's target is a folder on one of the cluster's own disks."""
-    # Only an admin may see the disks, and a cluster that is being upgraded keeps no such note.
-    with suppress(PermissionDenied, UnknownRequest, VersionMismatch):
+    with suppress(PermissionDenied):  # only an admin may see the disks
         is_shared = False
         if service := directory_of(location):
             disks = [node.disk for node in await client.operator.nodes() if node.disk]
@@ -171,10 +169,10 @@ async def _check_disk(location: Location, client: BaseClient, mirror: Mirror, ma
 
 async def _split_off(client: BaseClient, mirror: Mirror, target: MirrorTarget) -> None:
     """Give a disk that shares this mirror with another a mirror of its own, which takes its copy over.  The disks go on
-    sharing while the cluster is being upgraded, or if it has as many mirrors as it may.
+    sharing if the cluster has as many mirrors as it may.
     """
     name = turns.next_name(await client.mirrors.records(), mirror.name)
-    with suppress(UnknownRequest, VersionMismatch, BadRequest):
+    with suppress(BadRequest):
         await client.mirrors.add_disk(name, mirror.name, target)
 
 
@@ -236,8 +234,7 @@ class DiskNotes:
     async def _tell(self, client: BaseClient, mirror: Mirror, state: RemovableState) -> None:
         if self._has_disk and state is not self._told:
             self._told = None  # if the answer is lost, either may hold
-            with suppress(UnknownRequest, VersionMismatch):  # a cluster that is being upgraded keeps no such note
-                await client.mirrors.note(mirror, disk=state)
+            await client.mirrors.note(mirror, disk=state)
             self._told = state
 
     async def begin_round(self, client: BaseClient, mirror: Mirror) -> None:

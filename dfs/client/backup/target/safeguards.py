@@ -4,8 +4,6 @@ A stored target is judged when it is stored (stored_targets.py), and any other o
 that has begun is never stopped for this: the leader raises an alarm instead (metaserver/background/feed_readers.py).
 """
 
-from contextlib import suppress
-
 from dfs.client.backup.options import MirrorOptions
 from dfs.client.backup.stored_targets import cannot_encrypt, lacks_history
 from dfs.client.backup.target import past
@@ -14,7 +12,6 @@ from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest, FileNotFound, PermissionDenied
 from dfs.client.sync.bucket import UNSUPPORTED, Bucket, Refused
 from dfs.health.mirror_targets import is_outside_dfs
-from dfs.protocol.errors import UnknownRequest, VersionMismatch
 from dfs.runtime.errors import UsageError
 
 HISTORY_DAYS = 30
@@ -32,8 +29,7 @@ async def check_encryption(client: BaseClient, options: MirrorOptions, is_stored
     found = await client.mirrors.find(options.name)
     if not (options.encrypt and options.history):
         try:
-            with suppress(UnknownRequest, VersionMismatch):  # a cluster that is being upgraded keeps no such note
-                await client.mirrors.accept(options.name, plain=not options.encrypt, no_history=not options.history)
+            await client.mirrors.accept(options.name, plain=not options.encrypt, no_history=not options.history)
         except BadRequest as error:
             raise UsageError(error.message, error.hint) from None
 

@@ -8,9 +8,7 @@ from dfs.gateway.console.test.test_files import BOX, ConsoleCase
 from dfs.gateway.console.tokens import LIFETIMES
 from dfs.gateway.server import Gateway
 from dfs.metaserver.apply.cluster import users
-from dfs.metaserver.cluster.feature_level import FeatureLevel
-from dfs.protocol.errors import Unavailable, UnknownRequest
-from dfs.protocol.levels import LEVEL_10
+from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import Right, Rule
 
 
@@ -48,18 +46,16 @@ class SignOutTests(ConsoleCase):
         self.call("POST logout", by=session)
         self.call("GET session", 401, session)
 
-    def test_older_members(self):
+    def test_logout_in_an_outage(self):
         """While the cluster cannot record it, the browser loses its cookie, and the user is told what is left."""
 
-        async def require(_, level):
-            if level >= LEVEL_10:
-                raise UnknownRequest("a member is older")
+        async def end_token(*_):
+            raise Unavailable("there is no leader")
 
-        self.patch(FeatureLevel, "has", lambda _, level: level < LEVEL_10)
-        self.patch(FeatureLevel, "require", require)
+        self.patch(type(self.fs.users), "end_token", end_token)
         answer = self.admin("POST logout")
         self.assertIn("Max-Age=0", answer.getheader("Set-Cookie"))
-        self.assertIn("0.8.0 on all metadata servers", json.loads(answer.content)["note"])
+        self.assertRegex(json.loads(answer.content)["note"], "a copy of its cookie would work.*no leader")
 
     def test_bounded(self):
         """A key's record has a limit, and the sessions that have expired make room."""

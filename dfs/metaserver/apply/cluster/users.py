@@ -214,7 +214,7 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
     if present.policy.statements and command.former is not None and public.policy.rules:
         word = shlex.quote(folder)
         hint = f"change it with `mc anonymous set-json`, or remove it with `dfs public {word} --off`"
-        if not state.has_level(LEVEL_10):  # the answer is stored, and a member of 0.7.0 stores it without quotes
+        if not state.has_level(LEVEL_10):  # the answer is stored, and 0.7.0 stored it without quotes
             hint = hint.replace(word, folder)
         raise BadRequest(f"{quoted(folder)} has a bucket policy that prefixes cannot express", hint=hint)
     if command.former not in (None, present.rules(folder)):

@@ -31,7 +31,6 @@ class RunTests(SynchronousTestCase):
     ) -> list[Copy]:
         """Plan the first copies after the death of node 1."""
         self.planner = planner = Planner(random.Random(1).random, 1 << 32, streams, rate_limit=rate_limit)
-        planner.knows_runs = lambda node: True
         states = (NodeState.DEAD, *[NodeState.ALIVE] * 4)
         views = (view(at + 1, state, rack=racks[at]) for at, state in enumerate(states))
         planner.start(tuple(evolve(each, client_rate=client_rate) for each in views))

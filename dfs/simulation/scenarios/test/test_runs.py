@@ -5,14 +5,11 @@ from collections import Counter
 from attrs import evolve
 from twisted.internet.defer import succeed
 
-from dfs.chunkserver import server
 from dfs.chunkserver.files.segment_format import BODY
 from dfs.chunkserver.files.segment_writer import SegmentWriter
 from dfs.chunkserver.jobs import run
 from dfs.chunkserver.store.packed import PackedReplicas
 from dfs.chunkserver.transfer.traffic import RATE_WINDOW_SECONDS
-from dfs.protocol.interfaces import Identity
-from dfs.protocol.levels import LEVEL, LEVEL_9
 from dfs.protocol.messages import RebalanceAction
 from dfs.simulation.cluster.replica_view import SEGMENTS
 from dfs.simulation.scenarios import runs
@@ -88,17 +85,6 @@ class RunTests(ScenarioCase):
 
         self.patch(SegmentWriter, "_write", spoiling)
         self.perform(script)
-
-    def test_previous_release(self):
-        """A chunk server of 0.7.0 heals and is healed one copy at a time, while the others use runs."""
-
-        def identity(role, name, *rest):
-            return Identity(role, name, *rest, level=LEVEL_9 if name == "chunk-1" else LEVEL)
-
-        self.patch(server, "Identity", identity)
-        self.perform(runs.disk_is_replaced)
-        self.assertTrue(self.runs)
-        self.assertNotIn("chunk-1", {name for each in self.runs for name in each[:2]})
 
     def test_balance(self):
         """A new disk is filled in runs."""
