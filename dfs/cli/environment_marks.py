@@ -110,4 +110,4 @@ def _narrowed(public: Public, folder: str) -> PublicPolicy:
     rules = tuple(rule for rule in policy.rules if rule.prefix != folder)
     opened_by = {each: Public(PublicPolicy(statements=(each,))).rules(folder) for each in policy.statements}
     statements = tuple(each for each, opened in opened_by.items() if all(rule.prefix != folder for rule in opened))
-    return PublicPolicy(rules, statements=statements, binds_keys=policy.binds_keys)
+    return evolve(policy, rules=rules, text="", statements=statements)

@@ -155,6 +155,10 @@ CURES = {
         "Give the rules again, with a / or a * at the end of each prefix.",
         "`photos/` is that folder alone. `photos*` also opens `photos-private`, as the stored rule does.",
     ),
+    ProblemKind.LOOSE_PUBLIC: Advice(
+        "Turn the rule off with `dfs public`, or give it again. It then ends when its folder is deleted or renamed.",
+        "To keep it for every folder of that name, as S3 does, store the policy again with `mc anonymous set-json`.",
+    ),
     ProblemKind.HALF_MOVED: Advice(
         "Keep the bucket's applications stopped. If `dfs import --move` is not running, type it again.",
         "Each object is in dfs or in MinIO, but neither has all.",

@@ -19,6 +19,7 @@ from dfs.client.errors import BadName, BadRequest, DFSError, FileNotFound, Permi
 from dfs.client.iam.policies import exact_policy, policy_of
 from dfs.client.names import check_length, check_name
 from dfs.protocol import messages as m
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Action, Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import MAX_ATTACHED, ON_OBJECTS, policy_of_key
@@ -496,6 +497,8 @@ class Users:
         private again.  For a folder that includes a rule without its last ``/``, as `mc anonymous` sets it.
         It needs the right ``manage``, and each right that is public in the top folder afterwards.
 
+        The folder of the prefix is made if it is missing.  Public access ends when that folder is deleted or renamed.
+
         :raises BadRequest: a shorter public prefix would keep the names public.
         """
         check_name(prefix)
@@ -522,7 +525,11 @@ class Users:
             raise BadRequest(f"{prefix!r} lies within the public prefix {wider[0]!r}", hint)
 
         policy = m.PublicPolicy(merged([*kept, Rule(prefix, int(rights))]))
-        await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, 0, former), m.Done, False)
+        request = partial(m.SetPublic, folder=folder, policy=policy, acl=0, former=former)
+        try:
+            await self._context.mutate(partial(request, prefix=prefix), m.Done, False)
+        except UnknownRequest:  # a metadata server is of 0.8.0, and its upgrade ties the rule
+            await self._context.mutate(request, m.Done, False)
 
     async def set_public_policy(self, folder: str, policy: m.PublicPolicy | None, acl: int | None = None) -> None:
         """For gateways: replace the S3 policy of a top folder, or the rights that its ACL gives.  None keeps one."""

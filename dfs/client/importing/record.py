@@ -7,12 +7,8 @@ from attrs import Factory, frozen
 
 from dfs.client.base import BaseClient
 from dfs.protocol.messages import Versioning
+from dfs.protocol.messages.imports import IMPORT_KEY, MOVED_KEY
 from dfs.protocol.values import Properties
-
-KEY = "dfs.import"
-MOVED_KEY = "dfs.move"
-"""A move keeps the record under MOVED_KEY.  So 0.4.0, which would follow its erasing, takes the files for
-dfs's own."""
 
 MOVING = "moving"
 MIXED = "mixed"
@@ -41,7 +37,7 @@ class ImportRecord:
 
     @classmethod
     def of(cls, properties: Properties | None) -> ImportRecord | None:
-        text = properties.get(MOVED_KEY) or properties.get(KEY) if properties else ""
+        text = properties.get(MOVED_KEY) or properties.get(IMPORT_KEY) if properties else ""
         if not (found := re.fullmatch(r"1 ([0-9a-f]{16}) ([0-9]{1,19})((?: \w+=\w+)*)(?: moved (\w+))?", text)):
             return None
         settings = dict(re.findall(r"(\w+)=(\w+)", found[3]))
@@ -71,6 +67,6 @@ class ImportRecord:
             return there
         if there and there.mark not in (last_read.mark, self.mark):
             return there
-        values = {KEY: None, KEY if self.moved is None else MOVED_KEY: str(self)}
+        values = {IMPORT_KEY: None, IMPORT_KEY if self.moved is None else MOVED_KEY: str(self)}
         await client.folders.set_properties(folder, former.changed(values), former)
         return self

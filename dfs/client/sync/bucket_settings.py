@@ -206,7 +206,7 @@ POLICY = BucketSetting(
     title="policy", stored=("settings.public.policy",), subresources=("policy", "policyStatus"),
     get=lambda stored: granted_by(stored.settings.public.policy),
     set=lambda client, folder, value: client.users.set_public_policy(folder, policy_of(value)),
-    rename=LEFT, undo=LEFT, mirror=NAMED, imports=CARRIED,  # public access must be meant
+    rename=LEFT, undo=LEFT, mirror=NAMED, imports=CARRIED,  # public access must be meant; a Deny is never dropped
     probe=Probe("get_bucket_policy"),
 )  # fmt: skip
 
@@ -222,7 +222,7 @@ BLOCK = BucketSetting(  # after the policy, which it may forbid to set
     title="public access block", stored=("settings.public.block",), subresources=("publicAccessBlock",),
     get=lambda stored: stored.settings.public.block or None,
     set=lambda client, folder, value: client.users.set_public_block(folder, value or 0),
-    rename=LEFT, undo=LEFT, mirror=CARRIED, imports=CARRIED,
+    rename=CARRIED, undo=CARRIED, mirror=CARRIED, imports=CARRIED,
     probe=Probe("get_public_access_block"),
 )  # fmt: skip
 

@@ -49,7 +49,7 @@ def _may_in(user: Principal, right: Right, folder: str) -> bool:
 
 
 async def settings_reader(call: Call, user: Principal, folder: str) -> Client:
-    """The client that reads what binds the user's files in a folder: the quota, public access and expiry rules.
+    """The client that reads what binds the user's files in a folder: the quota and public access.
 
     The cluster tells these only to those who may list the whole bucket.  So for a user who works in a part of it, the
     gateway asks as itself.

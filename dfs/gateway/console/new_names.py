@@ -1,16 +1,13 @@
 """What the console asks before a rename or a move.  Rules hang on names, so a new name can bring files under one."""
 
 from collections.abc import Mapping
-from contextlib import suppress
 
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
-from dfs.client.errors import PermissionDenied
 from dfs.gateway.console.call import Call
 from dfs.gateway.console.home import settings_reader
 from dfs.protocol.messages import Right
 from dfs.protocol.messages.folders import top_folder
-from dfs.runtime.units import format_duration
 
 RENAMED_BUCKET = (
     "S3 programs and the rights of users keep the bucket's old name, so you must change them yourself."
@@ -34,7 +31,6 @@ async def question(call: Call, new_names: Mapping[str, str], folder: str) -> str
 
     warnings = await _public_warnings(fs, new_names)
     for bucket in buckets:
-        warnings.append(await _expiry_warning(fs, bucket, new_names))
         if bucket in new_names.values():
             warnings.append(RENAMED_BUCKET)
     return " ".join(filter(None, warnings))
@@ -61,14 +57,3 @@ async def _public_warnings(fs: Client, new_names: Mapping[str, str]) -> list[str
             verbs = ", ".join(PUBLIC_RIGHTS[right] for right in rights)
             warnings.append(f"{rule.prefix} is public. Without a key, anyone may do this to its files: {verbs}.")
     return warnings
-
-
-async def _expiry_warning(fs: Client, bucket: str, new_names: Mapping[str, str]) -> str:
-    with suppress(PermissionDenied):
-        for rule in await fs.folders.expiry(bucket):
-            if rule.enabled and rule.after_ms and any(_enters(rule.prefix, *names) for names in new_names.items()):
-                return (
-                    f"An expiry rule deletes files in {rule.prefix} that are older than"
-                    f" {format_duration(rule.after_ms / 1000)}. The files keep their age, so they may go right away."
-                )
-    return ""

@@ -43,7 +43,14 @@ MANUAL = "/_console/manual/"
 CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
 READ_TIMEOUT = 10.0
 SCRAPE_TIMEOUT = 6.0  # Prometheus gives up after 10 s
-NAMING = (ProblemKind.MIRROR, ProblemKind.EVENTS_LOST, ProblemKind.WIDE_RULE, ProblemKind.WEAK_DENY, ProblemKind.OTHER)
+NAMING = (
+    ProblemKind.MIRROR,
+    ProblemKind.EVENTS_LOST,
+    ProblemKind.WIDE_RULE,
+    ProblemKind.WEAK_DENY,
+    ProblemKind.LOOSE_PUBLIC,
+    ProblemKind.OTHER,
+)
 """The kinds whose subjects may tell of a folder or a user."""
 TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 HEADERS = {

@@ -16,7 +16,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages import NamedPolicy, Rule
 from dfs.protocol.messages.permits import is_policy_name, policy_of_key
-from dfs.protocol.rights.rules import rule_of, show_rule
+from dfs.protocol.rights.rules import right_names, rule_of, show_rule
 from dfs.protocol.security.logins import access_key_id
 
 MAX_SHOWN = 10  # alarms of each kind, so that they leave room for others; the next come when these are settled
@@ -80,3 +80,20 @@ def weak_denials(denials: BucketDenials) -> dict[str, str]:
         folder: f"the Deny in the policy of the bucket {quoted(folder[:-1])} limits only what is public, and no key"
         for folder in sorted(denials.not_binding)[:MAX_SHOWN]
     }
+
+
+def loose_public_rules(denials: BucketDenials) -> dict[str, str]:
+    """The alarms of the buckets with a public rule that is tied to no folder, by top folder.  Each names the first."""
+    return {folder: _loose_message(denials.unclear[folder][0]) for folder in sorted(denials.unclear)[:MAX_SHOWN]}
+
+
+def _loose_message(rule: Rule) -> str:
+    found = f"a rule from before the upgrade makes every later folder at {quoted(rule.prefix)} public"
+    typed = rule.prefix if rule.prefix.endswith("/") else f"{rule.prefix}*"
+    name = ["--", typed] if typed.startswith("-") else [typed]
+    end = shlex.join(["dfs", "public", "--off", *name])
+    keep = shlex.join(["dfs", "public", f"--allow={','.join(right_names(rule.rights))}", *name])
+    message = f"{found}; `{end}` ends it, and `{keep}` keeps it until that folder is deleted"
+    if len(message.encode()) > MAX_MESSAGE_TEXT or not message.isprintable():
+        return "a rule from before the upgrade makes later folders of a bucket public; `dfs public` shows the rules"
+    return message

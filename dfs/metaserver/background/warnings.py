@@ -8,7 +8,7 @@ that keep a former meaning.
 from collections.abc import Callable
 from functools import partial
 
-from dfs.metaserver.background.unclear_rights import weak_denials, wide_rules
+from dfs.metaserver.background.unclear_rights import loose_public_rules, weak_denials, wide_rules
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import ProblemKind, ReportDisks
 from dfs.protocol.values import NodeState
@@ -129,6 +129,7 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.LOST_ADDRESS: _lost_addresses,
     ProblemKind.SPLIT_BRAIN: _split_brains,
     ProblemKind.WEAK_DENY: lambda leader: weak_denials(leader.services.machine.bucket_denials),
+    ProblemKind.LOOSE_PUBLIC: lambda leader: loose_public_rules(leader.services.machine.bucket_denials),
 }
 """For each kind of alarm, the function that returns its messages by subject."""
 

@@ -11,7 +11,7 @@ from dfs.protocol.messages import Alarm, ProblemKind
 
 type Key = tuple[ProblemKind, str]
 
-OF_FOLDERS = (ProblemKind.HALF_MOVED, ProblemKind.EVENTS_LOST, ProblemKind.WEAK_DENY)
+OF_FOLDERS = (ProblemKind.HALF_MOVED, ProblemKind.EVENTS_LOST, ProblemKind.WEAK_DENY, ProblemKind.LOOSE_PUBLIC)
 """The kinds whose subject is a top folder.  Only those who may see that folder get such an alarm."""
 
 _log = Logger()

@@ -18,11 +18,13 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import expiry, schema
 from dfs.metaserver.tables.records import NEVER
 from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.levels import LEVEL
 from dfs.runtime.locks import Lock
 
 FOLDERS_AT_ONCE = 32  # in one read of the tables
 MAX_FOLDERS = 100_000  # whose due times are kept
 
+_PIN = schema.pin_of(LEVEL)
 _WITH_UPKEEP = schema.FOLDERS, schema.REMOVALS, schema.EXPIRY
 """Nothing falls due in a folder that has a row in none of these, unless it inherits its history settings."""
 
@@ -67,10 +69,13 @@ class _Due:
 
 @record
 class _Basis:
-    """What the due times of all folders depend on: the trash time, and the default of their history settings."""
+    """What the due times of all folders depend on: the trash time, the default of their history settings, and whether
+    the rules of this release apply yet.
+    """
 
     keep_ms: int
     default_stamp: int
+    is_upgraded: bool
 
 
 class Agenda:
@@ -115,9 +120,10 @@ class Agenda:
     def _take_touched(self, store: IKeyValueStore, former: _Basis | None) -> tuple[set[str] | None, _Basis]:
         machine = self._services.machine
         touched = machine.touched.take()
+        is_upgraded = (former is not None and former.is_upgraded) or schema.MEMBERS.get(store, _PIN) is not None
         if former is None or touched is None or "" in touched:
-            return touched, _Basis(machine.head.keep_ms, _default_stamp(store))
-        return touched, _Basis(machine.head.keep_ms, former.default_stamp)
+            return touched, _Basis(machine.head.keep_ms, _default_stamp(store), is_upgraded)
+        return touched, _Basis(machine.head.keep_ms, former.default_stamp, is_upgraded)
 
     async def _read_all(self) -> None:
         self._history = DueTimes()

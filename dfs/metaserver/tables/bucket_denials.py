@@ -6,7 +6,7 @@ from attrs import field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables.schema import FOLDERS
-from dfs.protocol.messages import Layer, PublicPolicy
+from dfs.protocol.messages import Layer, PublicPolicy, Rule
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.rights.evaluation import Rules
 from dfs.protocol.rights.statements import binding_denials
@@ -20,10 +20,12 @@ class BucketDenials:
 
     :ivar binding: by top folder, the denials that hold for every key.
     :ivar not_binding: the top folders whose denials limit only what is public.
+    :ivar unclear: by top folder, the public rules that an upgrade could not tie to a folder.  Status shows them.
     """
 
     binding: Mapping[str, Rules] = field(factory=dict)
     not_binding: frozenset[str] = frozenset()
+    unclear: Mapping[str, tuple[Rule, ...]] = field(factory=dict)
 
     def of(self, names: Iterable[str]) -> list[Rules]:
         """The binding denials of the buckets that these names and prefixes reach."""
@@ -50,14 +52,19 @@ class BucketDenials:
             return self
         binding = {folder: rules for folder, rules in self.binding.items() if folder not in changed}
         not_binding = set(self.not_binding.difference(changed))
+        unclear = {folder: rules for folder, rules in self.unclear.items() if folder not in changed}
         for folder, policy in changed.items():
+            if policy.unclear:
+                unclear[folder] = _unclear_rules(policy)
             if denials := binding_denials(policy, folder):
                 binding[folder] = Rules(Layer(folder, denials), folder)
             elif policy.denials:
                 not_binding.add(folder)
-        return BucketDenials(binding, frozenset(not_binding))
+        return BucketDenials(binding, frozenset(not_binding), unclear)
 
     def _has(self, folder: str, policy: PublicPolicy) -> bool:
+        if self.unclear.get(folder, ()) != _unclear_rules(policy):
+            return False
         if folder in self.binding:
             return self.binding[folder].layer.statements == binding_denials(policy, folder)
         if not policy.denials:
@@ -71,7 +78,11 @@ class BucketDenials:
         while rows := FOLDERS.page(store, PAGE, start=(start,)):
             for folder, record in rows:
                 policy = record.settings.public.policy
-                if policy.denials:
+                if policy.denials or policy.unclear:
                     policies[folder] = policy
             start = rows[-1][0] + "\0"
         return cls()._with(policies)
+
+
+def _unclear_rules(policy: PublicPolicy) -> tuple[Rule, ...]:
+    return tuple(rule for rule in policy.rules if rule.prefix in policy.unclear) if policy.unclear else ()

@@ -160,8 +160,8 @@ class FileRecord:
 
     @property
     def aged_from(self) -> int:
-        """The stamp from which the file's age counts: when it was stored or restored. 0 if that was before there were
-        stamps.
+        """The stamp from which the file's age counts: when it was stored, restored, or moved to where it expires
+        sooner.  0 if that was before there were stamps.
         """
         return self.since if self.past.aged_from is None else self.past.aged_from
 

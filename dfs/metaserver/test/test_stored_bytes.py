@@ -161,6 +161,12 @@ class StoredBytesTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertEqual(codec.decode(bytes.fromhex(golden)), value)
 
+    def test_ties_of_public_rules(self) -> None:
+        """They follow the fields of level 10."""
+        policy = m.PublicPolicy(tied=("a/",), unclear=("b/",), binds_keys=True)
+        record = FolderRecord(m.FolderSettings(public=m.Public(policy)))
+        self.assertEqual(schema.FOLDERS.codec.encode(record)[-14:].hex(), "01" + "0100010002612f" + "00010002622f")
+
     def test_default_history(self) -> None:
         """The fields of level 9 follow those of level 8, which are empty here."""
         history = m.HistorySettings(is_window_off=True)

@@ -231,7 +231,8 @@ class FileInfo:
     ``created_ms`` is when its bytes were stored.  ``changed_ms`` is when it last got its name or other properties, or
     0 if that was the same moment; use :attr:`last_change_ms`.  ``version_id`` is its S3 version, 0 for "null".  A file
     that stands in for another one in the past has that one's id as its ``origin``, and its digest as
-    ``origin_digest``.  ``restored_ms`` is when it last came back from the past, or 0.  For a file with a
+    ``origin_digest``.  ``restored_ms`` is when it last came back from the past, or was moved to where it expires
+    sooner; or 0.  For a file with a
     Provenance, ``created_ms`` is its former time, and ``restored_ms`` is set if its age counts from a later one."""
 
     name: Name
@@ -262,7 +263,7 @@ class FileInfo:
 
     @property
     def aged_from_ms(self) -> int:
-        """Rules of expiry count its age from here: from when it was stored, or restored."""
+        """Rules of expiry count its age from here: when it was stored, restored, or moved under a stricter rule."""
         return max(self.created_ms, self.restored_ms)
 
 

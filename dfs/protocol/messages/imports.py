@@ -21,6 +21,11 @@ ENVIRONMENT_MARK = "environment of "
 
 NoteSubject = Annotated[str, Text(512)]
 
+IMPORT_KEY = "dfs.import"
+MOVED_KEY = "dfs.move"
+"""The properties of a bucket that hold the record of its import.  A move keeps it under MOVED_KEY.  So 0.4.0, which
+would follow its erasing, takes the files for dfs's own."""
+
 
 @record
 class ImportNote:

@@ -1,12 +1,16 @@
 """Public access: what everyone may do in a bucket through a gateway, with or without a key."""
 
 import enum
-from collections.abc import Iterable
+import shlex
+from collections.abc import Collection, Iterable
 from typing import Annotated
+
+from attrs import evolve
 
 from dfs.codec.fields import U8, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_7, LEVEL_10
+from dfs.protocol.errors import Forbidden
+from dfs.protocol.levels import LEVEL_7, LEVEL_10, LEVEL_11
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import Statement, Statements
 from dfs.protocol.messages.users import MAX_RULES as _MAX_RULES
@@ -20,6 +24,12 @@ PUBLIC_PAGE = 32  # folders that one ListPublic looks at
 _ON_FILES = (Right.READ | Right.WRITE | Right.DELETE).value
 
 PublicRules = Annotated[tuple[Rule, ...], AtMost(_MAX_RULES + 1)]
+Prefixes = Annotated[tuple[Name, ...], AtMost(_MAX_RULES + 1)]
+
+
+def folder_of(prefix: str) -> str:
+    """The deepest folder that holds all names with this prefix, such as ``a/b/`` for ``a/b/2026-``."""
+    return prefix[: prefix.rfind("/") + 1]
 
 
 def merged(rules: Iterable[Rule]) -> tuple[Rule, ...]:
@@ -37,16 +47,48 @@ class PublicPolicy:
 
     :ivar binds_keys: its denials hold for every key, as at Amazon.  Without this they limit only what the bucket makes
         public, as at MinIO and up to 0.7.0.
+    :ivar tied: the prefixes of the rules that end with their folder, as those of `dfs public` do.  The other rules hold
+        for their prefix for ever, as in S3.  None if there is a ``text``, or if 0.8.0 or earlier stored the rules.
+    :ivar unclear: the prefixes of the rules of such a release that the upgrade could not tie.  They stay in force.
     """
 
     rules: PublicRules = ()
     text: Annotated[str, Text(MAX_POLICY)] = ""
     statements: Statements = ()
     binds_keys: Annotated[bool, Since(LEVEL_10)] = False
+    tied: Annotated[Prefixes | None, Since(LEVEL_11)] = None
+    unclear: Annotated[Prefixes, Since(LEVEL_11)] = ()
 
     @property
     def denials(self) -> tuple[Statement, ...]:
         return tuple(each for each in self.statements if each.denies)
+
+    @property
+    def predates_ties(self) -> bool:
+        """Whether it has rules that an earlier release stored without saying if they came through S3."""
+        return bool(self.rules) and self.tied is None and not self.text
+
+    def only_denials(self) -> PublicPolicy:
+        """This policy without what it allows."""
+        if self.statements and self.denials == self.statements:
+            return self
+        return PublicPolicy(statements=self.denials, binds_keys=self.binds_keys)
+
+    def without(self, prefixes: Collection[str]) -> PublicPolicy:
+        """This policy without the rules of these prefixes."""
+        if not prefixes:
+            return self
+        rules = tuple(rule for rule in self.rules if rule.prefix not in prefixes)
+        return evolve(self, rules=rules, text="").with_ties(self.tied or (), self.unclear)
+
+    def with_ties(self, tied: Collection[str], unclear: Collection[str]) -> PublicPolicy:
+        """This policy with these prefixes as ``tied`` and ``unclear``, as far as it has rules for them."""
+        prefixes = [rule.prefix for rule in self.rules]
+        return evolve(
+            self,
+            tied=tuple(each for each in prefixes if each in tied) if prefixes else None,
+            unclear=tuple(each for each in prefixes if each in unclear and each not in tied),
+        )
 
 
 class PublicBlock(enum.IntFlag):
@@ -92,10 +134,32 @@ class Public:
         return merged((*of_policy, Rule(folder, 0 if self.block and self.block & PublicBlock.ACLS else self.acl)))
 
 
+def check_protection_stays(bucket: str, own: Public, of_target: Public) -> None:
+    """Raises Forbidden if the files of a bucket would lose its Deny or its public access block by a rename.
+
+    :param of_target: of the bucket that the files go to.
+    """
+    if own.policy.denials:
+        off = shlex.join(["dfs", "public", bucket, "--off"])
+        raise Forbidden(
+            f"the policy of {bucket!a} has a Deny, which would not hold under another name",
+            hint=f"save the policy, remove it with `{off}`, rename the bucket, and store the policy for the new name",
+        )
+    if own.block & ~of_target.block & ~PublicBlock.IS_SET.value:
+        raise Forbidden(
+            f"the public access block of {bucket!a} would not hold under the new name",
+            hint="give the target's bucket that block, or end it with `aws s3api delete-public-access-block`",
+        )
+
+
 @record
 class SetPublic:
     """Replace the policy of a top folder, its ACL or its block; None leaves one as it is.  With ``former`` it is
-    refused unless those are the folder's rules."""
+    refused unless those are the folder's rules.
+
+    `dfs public` and the console send ``former``, and the ``prefix`` that was typed.  The rule of that prefix is tied to
+    its folder, and the other rules keep their meaning.
+    """
 
     operation: Operation
     folder: Name
@@ -103,6 +167,7 @@ class SetPublic:
     acl: U8 | None
     former: PublicRules | None
     block: Annotated[U8 | None, Since(LEVEL_7)] = None
+    prefix: Annotated[Name, Since(LEVEL_11)] = ""
 
 
 @record

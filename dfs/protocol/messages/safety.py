@@ -86,6 +86,7 @@ class ProblemKind(enum.StrEnum):
     EVENTS_LOST = "events-lost"  # the top folder
     WIDE_RULE = "wide-rule"  # "user NAME", "policy NAME" or "key ID"
     WEAK_DENY = "weak-deny"  # the top folder
+    LOOSE_PUBLIC = "loose-public"  # the top folder
     PROVIDER = "provider"  # the name of the OpenID Connect provider
     OTHER = "other"  # an alarm of a newer release
 

@@ -55,7 +55,7 @@ def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, An
 
     before = former.settings.public
     now = settings.public
-    if before == now:
+    if evolve(before, policy=evolve(before.policy, tied=now.policy.tied, unclear=now.policy.unclear)) == now:
         return document_of(evolve(present, settings=settings), folder)
     denials = dict.fromkeys((*now.policy.denials, *before.policy.denials))
     binds_keys = bool(denials) and (now.policy.binds_keys or before.policy.binds_keys)
@@ -68,7 +68,7 @@ def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, An
 def closed(saved: Stored) -> Stored:
     """These settings without those that open the bucket or tell others of its files.  The denials stay."""
     public = saved.settings.public
-    private = m.Public(_denials_of(public.policy), block=public.block)
+    private = m.Public(public.policy.only_denials(), block=public.block)
     return evolve(saved, settings=evolve(saved.settings, public=private), notifications=())
 
 
@@ -78,7 +78,7 @@ async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplie
     public = saved.settings.public
     own_public = own.settings.public
     own_policy = table.POLICY.get(own)
-    denials = _denials_of(public.policy)
+    denials = public.policy.only_denials()
     if table.POLICY.get(saved) and own_policy not in (None, table.POLICY.get(saved), table.granted_by(denials)):
         raise FileExists("a bucket of this name has another policy", "remove that policy, and restore again")
 
@@ -96,10 +96,9 @@ async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplie
     return await _set_rows(client, folder, saved, own, FIRST_ROWS)
 
 
-def _denials_of(policy: m.PublicPolicy) -> m.PublicPolicy:
-    if policy.denials == table.granted_by(policy):
-        return policy
-    return m.PublicPolicy(statements=policy.denials, binds_keys=policy.binds_keys)
+def _with_ties(policy: m.PublicPolicy) -> m.PublicPolicy:
+    """A saved policy as it is restored.  The rules of a backup of 0.8.0 count as those of `dfs public`."""
+    return policy.with_ties([rule.prefix for rule in policy.rules], ()) if policy.predates_ties else policy
 
 
 async def set_last(
@@ -137,7 +136,7 @@ async def _set_rows(
         assert row.set is not None
         try:
             if row is table.POLICY:  # with its text
-                await client.users.set_public_policy(folder, saved.settings.public.policy)
+                await client.users.set_public_policy(folder, _with_ties(saved.settings.public.policy))
             elif row is table.BLOCK:  # what is blocked already stays so
                 await row.set(client, folder, wanted | (present or 0))
             else:

@@ -1,8 +1,8 @@
 """Rename, move, delete and the steps of a restore in the console, on a simulated cluster."""
 
 from dfs.gateway.console import past
-from dfs.gateway.console.test.test_files import BOX, DAY_MS, ConsoleCase
-from dfs.protocol.messages import ExpiryRule, Right
+from dfs.gateway.console.test.test_files import BOX, ConsoleCase
+from dfs.protocol.messages import Right
 
 
 class ChangeCase(ConsoleCase):
@@ -29,17 +29,6 @@ class RenameTests(ChangeCase):
         ):
             self.assertIn(words, self.call("POST rename", status, source=source, parent=parent, name=name))
         self.assertEqual(self.contents(), before)
-
-    def test_expiry_asks(self):
-        """A new name that brings files under an expiry rule is given only after a question."""
-        self.store("box/keep/a")
-        self.cluster.run(self.fs.folders.set_expiry("box/", [ExpiryRule("box/logs/", 30 * DAY_MS)]))
-        request = {"source": "box/keep/", "parent": "box/", "name": "logs"}
-        self.assertIn("older than 30 d", self.call("POST rename", **request)["ask"])
-        self.assertIn("box/keep/a", self.contents())
-        self.assertEqual(self.call("POST rename", **request, confirmed=True), {"name": "box/logs/", "left": 0})
-        renamed = self.call("POST rename", source="box/logs/a", parent="box/logs/", name="b")
-        self.assertEqual(renamed, {"name": "box/logs/b", "left": 0})
 
     def test_bucket_asks(self):
         """A bucket is renamed only after the user has heard what keeps the old name."""
@@ -70,13 +59,11 @@ class RenameTests(ChangeCase):
         """She hears of the rules that would bind her files, although she may not list the bucket's settings."""
         self.store("box/anna/tax/a")
         self.cluster.run(self.fs.users.set_public("box/anna/web/", Right.READ))
-        self.cluster.run(self.fs.folders.set_expiry("box/", [ExpiryRule("box/anna/logs/", 30 * DAY_MS)]))
         anna = self.user_with(Right.ALL, "box/anna/")
-        for name, words in ("web", "box/anna/web/ is public"), ("logs", "older than 30 d"):
-            renaming = self.call("POST rename", by=anna, source="box/anna/tax/", parent="box/anna/", name=name)
-            self.assertIn(words, renaming["ask"])
-            moving = self.call("POST move", by=anna, files=self.shown("box/anna/tax/"), to=f"box/anna/{name}/")
-            self.assertIn(words, moving["ask"])
+        renaming = self.call("POST rename", by=anna, source="box/anna/tax/", parent="box/anna/", name="web")
+        self.assertIn("box/anna/web/ is public", renaming["ask"])
+        moving = self.call("POST move", by=anna, files=self.shown("box/anna/tax/"), to="box/anna/web/")
+        self.assertIn("box/anna/web/ is public", moving["ask"])
 
     def test_rules_out_of_reach(self):
         """The question tells of no rule in a folder where the user may not write."""
@@ -131,17 +118,6 @@ class MoveTests(ChangeCase):
         self.store("box/a")
         self.call("POST move", 403, self.user_with(Right.ALL), files=self.shown(), to="other/")
         self.assertEqual(self.contents(), {"box/a": b"box/a"})
-
-    def test_expiry_asks(self):
-        """A move that brings files under an expiry rule is made only after a question."""
-        self.store("box/logs/a", "other/logs/old/b")
-        self.cluster.run(self.fs.folders.set_expiry("other/", [ExpiryRule("other/logs/", 30 * DAY_MS)]))
-        self.assertIn("ask", self.call("POST move", files=self.shown(), to="other/"))
-        request = {"files": self.shown("box/logs/"), "to": "other/logs/"}
-        self.assertIn("older than 30 d", self.call("POST move", **request)["ask"])
-        self.assertIn("box/logs/a", self.contents())
-        self.assertEqual(self.reasons("POST move", **request, confirmed=True), {})
-        self.assertEqual(self.reasons("POST move", files=self.shown("other/logs/old/"), to="other/logs/"), {})
 
 
 class DeleteTests(ChangeCase):

@@ -7,7 +7,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.cluster import groups, named_policies
-from dfs.metaserver.apply.files import settings
+from dfs.metaserver.apply.files import public_folders, settings
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, EndedTokensRecord, KeyRecord
@@ -219,6 +219,8 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
         raise BadRequest(f"{quoted(folder)} has a bucket policy that prefixes cannot express", hint=hint)
     if command.former not in (None, present.rules(folder)):
         raise PreconditionFailed(f"somebody else changed what is public in {quoted(folder)}", hint="try again")
+    if command.policy is not None:
+        public = evolve(public, policy=public_folders.tie(state, command, command.policy))
     settings.change(state, folder, public=public)
     return Done()
 

@@ -17,6 +17,7 @@ The features that are built on it::
     whole_mirrors mirror_work         a mirror of all buckets; the buckets in which it has work
     mirror_targets                    a mirror's stored target and machine; the buckets that it leaves out
     subscriptions                     the rules of bucket notifications, and how far each target is
+    public_folders                    public access belongs to a folder, and not to its name
     quota settings                    what holds for a top folder
     following                         whose redundancy moved and shared bytes have
     metadata_backups                  which backups of the metadata are kept

@@ -11,12 +11,14 @@ from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CopyFiles
 from dfs.metaserver.apply.files import due, feed, following, locks, past, provenance, quota, settings, versions
+from dfs.metaserver.tables import expiry
 from dfs.metaserver.tables.clock import DAY_MS
-from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder
-from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, NAMES
+from dfs.metaserver.tables.records import KEPT, NEVER, FileRecord, FileState, History, Holder
+from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, EXPIRY, NAMES
 from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
 from dfs.protocol.errors import Fenced
-from dfs.protocol.levels import LEVEL_5, LEVEL_6
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_11
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Cause, ChangeKind, Version
 from dfs.protocol.tally import Effect
 from dfs.protocol.values import Provenance
@@ -93,11 +95,13 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
     is_version = versions.outlives(state, file) if is_live else file.past.holder is Holder.VERSION
     stand_in = past.leave_stand_in(state, file_id, file, is_version)
     new = evolve(locks.without(provenance.without(new)), ends_ms=0, history=_inherited_history(file, stand_in))
-    if is_live and state.has_level(LEVEL_6):
+    if is_live and _expires_sooner(state, new, file):
+        new = _with_new_age(state, new)
+    elif is_live and state.has_level(LEVEL_6):
         new = evolve(new, history=evolve(new.past, aged_from=file.aged_from, former_age_ms=file.past.former_age_ms))
     if not is_live:
         # The quota has counted the bytes of a version already, so it does not stand in the way of an undo.
-        new = _restored(state, new)
+        new = _with_new_age(state, new)
         is_counted = is_version and new.name == file.name and state.has_level(LEVEL_6)
         checks_quota = not is_counted
 
@@ -151,7 +155,7 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
             kept = evolve(kept, has_default_lock=file.past.has_default_lock)
             if not kept.version_id and state.has_level(LEVEL_6):
                 kept = evolve(kept, order=file.order)
-            file = _restored(state, file)
+            file = _with_new_age(state, file)
             _give_name(state, file_id, evolve(file, ends_ms=0, since=state.stamp(), history=kept), False)
     return erased
 
@@ -227,9 +231,24 @@ def _inherited_history(file: FileRecord, stand_in: int) -> History | None:
     return History(origin=origin, stand_in=stand_in, origin_digest=file.past.origin_digest)
 
 
-def _restored(state: Transaction, file: FileRecord) -> FileRecord:
-    """Restart the age of a restored file, or the expiry rule that deleted it would do so again."""
+def _with_new_age(state: Transaction, file: FileRecord) -> FileRecord:
+    """Restart the age of a restored or moved file, or an expiry rule might delete it at once."""
     return evolve(file, restored_ms=state.wall_ms()) if state.has_level(LEVEL_6) else file
+
+
+def _expires_sooner(state: Transaction, moved: FileRecord, file: FileRecord) -> bool:
+    """Whether the expiry rules give a file a shorter life under its new name than under its former one."""
+    if moved.name == file.name or not state.has_level(LEVEL_11):
+        return False
+    lifetime_ms = _lifetime_ms(state, moved)
+    return lifetime_ms < NEVER and lifetime_ms < _lifetime_ms(state, file)
+
+
+def _lifetime_ms(state: Transaction, file: FileRecord) -> int:
+    """The age at which a file expires under its name, or NEVER."""
+    record = state.get(EXPIRY, top_folder(file.name))
+    rules = expiry.rules_for(record.expiry, file.name) if record else []
+    return expiry.lifetime_ms(rules, file) or NEVER
 
 
 def _last_change(state: Transaction, file: FileRecord) -> int:

@@ -17,10 +17,12 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import RenameRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, Busy, DFSError, FileExists, FileNotFound, FolderNotEmpty
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages import Done
 from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.files import FileInfo, RenameFile
 from dfs.protocol.messages.folders import FolderRename, RenameFolder, top_folder
+from dfs.protocol.messages.public import check_protection_stays
 from dfs.protocol.values import check_name
 
 
@@ -77,6 +79,8 @@ def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
     is_empty = not has_content(state, target)
     is_empty &= not quota.has_versions(state, target) or state.folder(target).is_removed
     has_own_quota = is_empty and not command.leaves_settings and settings.copy(state, folder, target)
+    if state.has_level(LEVEL_11):
+        _leave_public_access(state, command)
 
     progress = FolderRename(state.index, 0, 0, 0)
     record = RenameRecord(folder, target, command.replace, "", progress, has_own_quota, state.audit_fields)
@@ -91,6 +95,20 @@ def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
     record = evolve(record, progress=evolve(record.progress, number=number))
     state.put(schema.RENAMES, number, record)
     return record.progress
+
+
+def _leave_public_access(state: Transaction, command: RenameFolder) -> None:
+    """End the public access of a folder whose rename begins, so that nothing new under its old name is public.  Raises
+    Forbidden for a bucket that would lose a protection.
+    """
+    folder = command.folder
+    if folder == top_folder(folder):  # its public access ends with its other settings
+        of_target = state.folder(command.target).settings.public
+        check_protection_stays(folder, state.folder(folder).settings.public, of_target)
+    else:
+        settings.end_public_access(state, folder)
+    if command.exclusive:  # as in rename(2), the folder replaces an empty target
+        settings.end_public_access(state, command.target)
 
 
 def continue_rename(state: Transaction, command: ContinueRename) -> Done:

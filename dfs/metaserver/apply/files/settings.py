@@ -25,7 +25,7 @@ from dfs.metaserver.tables.records import NEVER, RemovalRecord
 from dfs.metaserver.tables.schema import EXPIRY, NAMED_POLICIES, NAMES, REMOVALS, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound, PreconditionFailed
-from dfs.protocol.levels import LEVEL_5, LEVEL_6
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_11
 from dfs.protocol.messages import Done, SetExempt
 from dfs.protocol.messages.folders import (
     MAX_REMOVALS,
@@ -38,6 +38,7 @@ from dfs.protocol.messages.folders import (
     Versioning,
     top_folder,
 )
+from dfs.protocol.messages.public import Public, PublicPolicy, folder_of
 from dfs.protocol.messages.users import MAX_USERS
 from dfs.protocol.patterns import Pattern
 from dfs.protocol.values import MAX_NAME, check_name, check_properties
@@ -136,6 +137,8 @@ def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
     names = [each.name for each in fields(FolderSettings) if getattr(theirs, each.name) == getattr(unset, each.name)]
     # Neither a rename nor an undo needs the right to manage, so they make nothing public.
     change(state, target, **{name: getattr(ours, name) for name in names if name != "public"})
+    if state.has_level(LEVEL_11):
+        change(state, target, public=_protected(theirs.public, ours.public))
     _make_again(state, target)
     if ours.locking is not None:
         change(state, target, versioning=Versioning.ENABLED)
@@ -153,6 +156,12 @@ def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
         return False
     quota.put_usage(state, target, evolve(usage, quota=given.quota))
     return True
+
+
+def _protected(own: Public, given: Public) -> Public:
+    """A bucket's public access with the given block and denials, unless it has a block or a policy of its own."""
+    policy = given.policy.only_denials() if own.policy == PublicPolicy() else own.policy
+    return Public(policy, own.acl, own.block or given.block)
 
 
 def _sparing_history(state: Transaction, given: HistorySettings, target: str) -> HistorySettings:
@@ -191,7 +200,7 @@ def _begin_inherited_schedules(state: Transaction, folder: str) -> None:
 
 def name_left(state: Transaction, name: str) -> None:
     """Note that a name was deleted or renamed, and no other file took it.  If that completes the removal of its top
-    folder, end the folder's settings.
+    folder, end the folder's settings.  If it was the last name of a public folder, end that one's public access.
     """
     folder = top_folder(name)
     record = state.folder(name)
@@ -199,6 +208,18 @@ def name_left(state: Transaction, name: str) -> None:
         state.put_folder(folder, evolve(record, is_closing=True))
     if name == folder or record.is_closing or (record.is_removed and not quota.has_versions(state, folder)):
         end_if_empty(state, folder)
+
+    for prefix in state.folder(name).settings.public.policy.tied or ():
+        public_folder = folder_of(prefix)
+        if public_folder != folder and name.startswith(public_folder) and state.first(NAMES, public_folder) is None:
+            end_public_access(state, public_folder)
+
+
+def end_public_access(state: Transaction, folder: str) -> None:
+    """End the rules of public access that are tied to a folder, or to one below it (public_folders.py)."""
+    public = state.folder(folder).settings.public
+    if ended := [each for each in public.policy.tied or () if each.startswith(folder)]:
+        change(state, top_folder(folder), public=evolve(public, policy=public.policy.without(ended)))
 
 
 def end_if_empty(state: Transaction, folder: str) -> bool:

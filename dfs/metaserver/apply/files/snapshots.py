@@ -16,7 +16,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import TendHistory
-from dfs.metaserver.apply.files import feed, locks, past, settings, subscriptions
+from dfs.metaserver.apply.files import feed, locks, past, public_folders, settings, subscriptions
 from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables.clock import date_of, wall_time
 from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
@@ -294,6 +294,8 @@ def due_ms(state: Transaction, folder: str) -> int:
     history = state.history(folder)
     if record.dropped or (record.dropped_before and not history.window_ms):
         return 0
+    if public_folders.needs_upgrade(state, folder):
+        return 0
 
     times = [feed.due_ms(state, folder), settings.removals_due_ms(state, folder), _schedules_due_ms(state, folder)]
     if history.window_ms or state.defaults().default_stamp:  # a default that has ended leaves files in the window
@@ -309,6 +311,7 @@ def maintain_history(state: Transaction, command: TendHistory) -> Changed:
         check_top_folder(folder)
     if _schedules_due_ms(state, folder) <= state.head.time_ms:
         _run_schedules(state, folder)
+    public_folders.upgrade(state, folder)
     feed.trim(state, folder, NAMES_PER_ENTRY)
     subscriptions.note_missed(state, folder)
     for stamp in settings.outdated_removals(state, folder):
