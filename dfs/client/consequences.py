@@ -86,11 +86,11 @@ async def of_schedules(fs: Client, folder: str, wanted: Sequence[Schedule]) -> s
 
     erased: list[Snapshot] = []
     losers = []
-    for bucket in [folder] if folder else [each.folder async for each in fs.folders.usage() if each.folder]:
+    for bucket in [folder] if folder else [each.folder async for each in fs.folders.usage()]:
         surplus = _surplus(stricter, await fs.history.snapshots(bucket))
-        if surplus and (folder or (await fs.folders.info(bucket)).settings.history.inherits_schedules):
+        if surplus and (bucket == folder or (await fs.folders.info(bucket)).settings.history.inherits_schedules):
             erased += surplus
-            losers.append(bucket)
+            losers.append(bucket or "the files outside buckets")
     if not erased:
         return ""
 

@@ -212,7 +212,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         folder = top_folder(under(name))
         if folder and "/" not in name and folder not in self._past:
             info = client.folders.info(folder)
-            folder = folder if info.exists or info.past != PastUsage() else ""  # else it is a file beside the folders
+            folder = folder if info.exists or info.past != PastUsage() else name  # a file beside the folders
         if folder not in self._past:
             self._past[folder] = client.at(client.history.moment(folder, self._at))
         return self._past[folder]

@@ -226,7 +226,8 @@ def make_free_space(facts: Facts) -> tuple[Advice, ...]:
     add = evolve(add, reason=joined(add.reason, holders))
 
     if space is not None and space.remedy in ERASED:
-        text = f"Or erase {ERASED[space.remedy].format(folder=space.place)} for good."
+        folder = "the files outside buckets" if space.place == "/" else space.place
+        text = f"Or erase {ERASED[space.remedy].format(folder=folder)} for good."
         is_of_trash = space.remedy in (Remedy.EMPTY_TRASH, Remedy.END_UPLOADS)
         preview = "dfs trash list" if is_of_trash else f"dfs history show {shlex.quote(space.place)}"
         reason = f"That frees {space.gain}. Your current files stay. Look at `{preview}` first. "

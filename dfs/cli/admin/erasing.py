@@ -64,7 +64,7 @@ async def _holders(client: Client, name: str, file_id: int, is_trashed: bool) ->
     folder = top_folder(name)
     versions = await client.history.versions(name)
     kept = next((each for each in versions if each.info and each.info.file_id == file_id), None)
-    if not folder or kept is None or kept.info is None or kept.until is None or kept.until_ms is None:
+    if kept is None or kept.info is None or kept.until is None or kept.until_ms is None:
         return found
 
     now_ms = (await client.history.moment(folder, partial=True)).wall_ms
@@ -125,19 +125,24 @@ def steps(files: Sequence[Holders]) -> list[Advice]:
         Advice("Erase these versions, and no others:", commands=tuple(versions)),
         Advice("Erase these files from the trash, and no others:", commands=(("dfs", "rm", *ids),) if ids else ()),
     ]
-    windows = {top_folder(each.name): ms for each in sorted(files, key=_window) if (ms := each.window_ms) is not None}
+    windows = {_folder(each): ms for each in sorted(files, key=_window) if (ms := each.window_ms) is not None}
     for folder, until_ms in windows.items():
         before = (EPOCH + timedelta(milliseconds=until_ms + 1)).isoformat(timespec="milliseconds")
-        text = f"Erase ALL that was deleted or replaced in {folder} before this time, and all its older snapshots:"
+        where = "outside buckets" if folder == "/" else f"in {folder}"
+        text = f"Erase ALL that was deleted or replaced {where} before this time, and all its older snapshots:"
         todo.append(Advice(text, commands=(_command(("history", "drop", "--before", before), folder),)))
     snapshots = dict.fromkeys(
-        _command(("snapshot", "delete"), top_folder(each.name), label)
+        _command(("snapshot", "delete"), _folder(each), label)
         for each in files
-        if top_folder(each.name) not in windows  # else it lost its name within the window, or before one that did
+        if _folder(each) not in windows  # else it lost its name within the window, or before one that did
         for label in each.snapshots
     )
     todo.append(Advice("Delete these snapshots, and ALL files that only they keep:", commands=tuple(snapshots)))
     return [each for each in todo if each.commands]
+
+
+def _folder(holders: Holders) -> str:
+    return top_folder(holders.name) or "/"
 
 
 def _window(holders: Holders) -> int:

@@ -62,6 +62,6 @@ def exposure_lines(document: dict[str, Any]) -> list[str]:
         lines.append(f"public  {_some(rules)}; `dfs public` shows and changes this")
     if names := document.get("not_in_s3"):
         lines.append(f"S3      clients will not see {_some(names)}: they list only buckets, and {BUCKET_NAMES}")
-    if held := [f"{each['folder']} ({format_size(each['bytes'])})" for each in document.get("past", ())]:
+    if held := [f"{each['folder'] or '/'} ({format_size(each['bytes'])})" for each in document.get("past", ())]:
         lines.append(f"history {_some(held)} in older versions and snapshots; see `dfs history drop --help`")
     return lines

@@ -90,8 +90,10 @@ async def as_of(client: Client, options: argparse.Namespace, names: Sequence[str
         if options.partial:
             raise UsageError("--partial works only with --at", "add --at TIME, or leave --partial out")
         return client
-    folders = {top_folder(await scope_of(client, top_folder(name) or name, options.at)) for name in names}
-    folder = folders.pop() if len(folders) == 1 else ""
+    scopes = [await scope_of(client, top_folder(name) or name, options.at) for name in names]
+    folders = {top_folder(scope) or scope for scope in scopes}
+    are_files_outside_buckets = all(each and "/" not in each for each in folders)  # they have one past
+    folder = min(folders, default="") if len(folders) == 1 or are_files_outside_buckets else ""
     if is_quiet:
         return client.at(await client.history.moment(folder, options.at, partial=True))
     moment = await find_moment(client, options, folder, options.at)

@@ -50,7 +50,11 @@ def folder_flag(parser: Parser) -> None:
 
 
 def folder_or_default_flag(parser: Parser) -> None:
-    parser.add_argument("folder", type=top_or_default, help="a bucket, or / for the default of all buckets")
+    parser.add_argument("folder", type=top_or_default, help="a bucket, or / for the default of all files")
+
+
+def folder_or_outside_flag(parser: Parser) -> None:
+    parser.add_argument("folder", type=top_or_default, help="a bucket, or / for the files outside buckets")
 
 
 def check_inheriting(options: argparse.Namespace) -> None:

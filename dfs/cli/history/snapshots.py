@@ -74,14 +74,14 @@ async def show(client: Client, options: argparse.Namespace) -> int:
             print_json(_document(each))
         return 0
     rows = [(printable(each.label), show_time(each.wall_ms), lock_text(each.lock)) for each in snapshots]
-    print(table([("label", "time", "lock"), *rows]) if rows else f"{printable(options.folder)} has no snapshot")
+    print(table([("label", "time", "lock"), *rows]) if rows else f"{printable(options.folder or '/')} has no snapshot")
     if info.history.schedules:
         print(f"schedule: {schedules_in_force_text(info)}")
     return 0
 
 
 async def delete(client: Client, options: argparse.Namespace) -> int:
-    await client.history.delete_snapshot(options.folder, options.label, bypass=options.bypass)
+    await client.history.delete_snapshot(options.folder or "/", options.label, bypass=options.bypass)
     return report(options, f"deleted the snapshot {printable(options.label)}", label=options.label)
 
 
@@ -98,7 +98,7 @@ async def schedule(client: Client, options: argparse.Namespace, runtime: Runtime
         await client.history.use_default(folder, keep=False)
     else:
         await client.history.configure(folder, schedules=schedules)
-    whose = printable(folder) or "every bucket without a schedule of its own"
+    whose = printable(folder) or "every bucket without a schedule of its own, and of the files outside buckets"
     message = f"snapshots of {whose}: {schedules_text(schedules)}{shared.INHERITED * options.default}"
     return report(options, message, folder=folder or "/", schedules=schedules_document(schedules))
 
@@ -132,7 +132,7 @@ def _create_flags(parser: Parser) -> None:
 
 
 def _delete_flags(parser: Parser) -> None:
-    shared.folder_flag(parser)
+    shared.folder_or_outside_flag(parser)
     parser.add_argument("label", type=shared.label, help="the snapshot")
     shared.bypass_flag(parser)
 
@@ -160,7 +160,7 @@ def _check_schedule(options: argparse.Namespace) -> None:
 
 SNAPSHOT = (
     Action("create", "Keep a bucket as it is now. Nothing is copied.", Command(create, _create_flags)),
-    Action("list", "List the snapshots and schedules of a bucket.", Command(show, shared.folder_flag)),
+    Action("list", "List the snapshots and schedules of a bucket.", Command(show, shared.folder_or_outside_flag)),
     Action("delete", "Delete a snapshot, and the files that only it holds.", Command(delete, _delete_flags)),
     Action(
         "schedule",

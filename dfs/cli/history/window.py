@@ -91,7 +91,7 @@ def _retention_text(info: FolderInfo) -> str:
 def _show_default(options: argparse.Namespace, default: HistorySettings) -> int:
     window = default.window_ms / 1000
     rows: list[tuple[str, ...]] = [
-        ("default", "for every bucket without a setting of its own"),
+        ("default", "for every bucket without a setting of its own, and for the files outside buckets"),
         ("retention", format_duration(window) if window else NO_RETENTION),
         ("snapshots", schedules_text(default.schedules)),
     ]
@@ -119,9 +119,9 @@ async def change(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
 async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     """`dfs history drop`: erase a bucket's history before a given time, after asking."""
-    folder = options.folder
-    name = printable(options.folder)
-    await known_folder(client, folder)
+    await known_folder(client, options.folder)
+    folder = options.folder or "/"
+    name = printable(options.folder) or "the files outside buckets"
     moment = await client.history.drop_moment(folder, options.before)
     before = show_time(moment.wall_ms)
     is_now = options.before == "now"
@@ -133,7 +133,7 @@ async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) ->
     for each in locked:
         reason = f"it belongs to the mirror {each.mirror}" if each.mirror else lock_text(each.lock)
         lines.append(f"  the snapshot {printable(each.label)} stays: {reason}")
-    if size := (await client.folders.info(folder)).past.version_bytes:
+    if size := (await client.folders.info(options.folder)).past.version_bytes:
         reason = "they are locked, or newer" if options.versions else "--versions erases them too"
         lines.append(f"  {format_size(size)} of older S3 versions stay: {reason}")
     labels = [each.label for each in locked]
@@ -167,7 +167,7 @@ def _check_set(options: argparse.Namespace) -> None:
 
 
 def _drop_flags(parser: Parser) -> None:
-    shared.folder_flag(parser)
+    shared.folder_or_outside_flag(parser)
     parser.add_argument("--before", required=True, metavar="TIME", help=f"now, or a time {TIMES}")
     parser.add_argument("--versions", action="store_true", help="also erase older S3 versions that are not locked")
     yes_flag(parser)

@@ -2,6 +2,7 @@
 
 from dfs.cli.test.test_history import HistoryCase
 from dfs.metaserver.tables import schema
+from dfs.protocol.errors import HistoryGone
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.test.marks import slow
 
@@ -29,7 +30,7 @@ class DefaultTests(HistoryCase):
             self.do(self.fs.delete(name))
         self.wait(20)
         folders = ("p/", "q/", "new/", "", ".dfs-bench/")
-        self.assertEqual([self.held(folder) for folder in folders], [2, 0, 1, 0, 0])
+        self.assertEqual([self.held(folder) for folder in folders], [2, 0, 1, 1, 0])
         self.assertRegex(self.dfs("history show p"), r"retention +1 ?d.* \(inherited from /\)")
         self.assertEqual(self.document("history show p")[0]["inherited"], {"keep": True, "schedules": False})
         self.assertEqual(self.document("history show /")[0]["keep_seconds"], 86400)
@@ -41,7 +42,47 @@ class DefaultTests(HistoryCase):
         self.assertEqual(self.document("history set q --default")[0]["keep_seconds"], 86400)
         self.dfs("history set / --off --yes")
         self.wait(10)
-        self.assertEqual([self.held(folder) for folder in ("p/", "new/")], [2, 0])
+        self.assertEqual([self.held(folder) for folder in ("p/", "new/", "")], [2, 0, 0])
+
+    @slow
+    def test_window_outside_buckets(self):
+        """Such a file comes back although a bucket keeps no history.  Dropping its past leaves that of buckets."""
+        self.dfs("history set q --off")
+        self.dfs("history set / --keep 1d")
+        self.put("loose", b"good")
+        self.wait(10)
+        self.do(self.fs.upload(b"damaged", "loose", replace=True))
+        self.do(self.fs.delete("q/d"))
+        self.wait(20)
+        self.assertEqual(self.document("stat loose --at 25s")[0]["size"], len(b"good"))
+        self.dfs("undo loose --to 25s --yes")
+        self.assertEqual(self.do(self.fs.read("loose")), b"good")
+
+        self.do(self.fs.delete("p/a"))
+        self.dfs("history drop / --before now --yes")
+        self.assertEqual(self.do(self.fs.folders.info("p/")).past.trashed, 1)
+        self.wait(6)
+        self.assertEqual(self.held(""), 0)
+
+    @slow
+    def test_schedule_outside_buckets(self):
+        """It runs while there are such files.  Its snapshots do not pass for those of the whole cluster."""
+        self.dfs("snapshot schedule q --off")
+        self.dfs("snapshot schedule / --every 1d --count 2")
+        self.wait(6)
+        self.assertEqual(self.snapshots("/"), 0)
+        self.put("loose", b"good")
+        self.wait(6)
+        (label,) = [each["label"] for each in self.document("snapshot list /")]
+        for name in "loose", "q/d":
+            self.do(self.fs.delete(name))
+        self.wait(20)
+        self.assertRaises(HistoryGone, self.do, self.fs.history.moment("", label))
+        self.assertEqual(self.document(f"stat loose --at {label}")[0]["size"], len(b"good"))
+
+        self.dfs(f"snapshot delete / {label}")
+        self.wait(6)
+        self.assertEqual(self.held(""), 0)
 
     @slow
     def test_schedules(self):

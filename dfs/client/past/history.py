@@ -116,6 +116,9 @@ class History:
         :raises HistoryGone: the moment is older than the history.
         """
         moment = when if isinstance(when, Moment) else await self._find(top_folder(name), when)
+        if not moment.is_exact and not isinstance(when, Moment) and name and "/" not in name:
+            with suppress(BadRequest):  # it is no file outside buckets, whose past does not depend on any bucket
+                moment = await self._find(name, when)
         if not moment.is_exact and not partial:
             raise HistoryGone(
                 f"the history of {moment.folder or 'the cluster'} is complete only from "
@@ -267,8 +270,8 @@ class History:
     ) -> HistorySettings:
         """Change what a top folder keeps.  What is None stays as it is; ``fs.folders.info`` shows the settings.
 
-        The folder ``"/"`` has the default window and schedules of all present and future buckets.  A bucket's own
-        setting wins, also if it is off; :meth:`use_default` ends it.
+        The folder ``"/"`` has the default window and schedules of all present and future buckets, and of the files
+        outside buckets.  A bucket's own setting wins, also if it is off; :meth:`use_default` ends it.
 
         :param keep: the window, in seconds: every moment that is younger can be read and restored.  0 turns it off.
         :param schedules: at most four, in place of those that it has, and none to turn them off.  Snapshots that were
@@ -317,6 +320,7 @@ class History:
         """Give up the past of a top folder before a moment, to get its space back: the window, the trash and the
         snapshots.  Returns the snapshots that stay because they are locked.
 
+        :param folder: ``"/"`` stands for the files outside buckets, as in the calls on snapshots.
         :param before: see :meth:`drop_moment`.
         :param versions: also erase the S3 versions that were replaced or deleted by then, unless they are locked.
         """
@@ -335,22 +339,23 @@ class History:
                 except FileNotFound:
                     continue  # its mirror or schedule has given it up meanwhile
 
-        if versions:
-            await self._erase_versions(under(folder), None if before == "now" else moment)
-        await self._purge(under(folder), stamp)
+        top = _top(folder)
+        if versions and top:
+            await self._erase_versions(top, None if before == "now" else moment)
+        await self._purge(top, lambda each: each.until <= stamp and top_folder(each.info.name) == top)
         return locked
 
     async def drop_moment(self, folder: str, before: Past) -> Moment:
         """The moment before which :meth:`drop` ends the past.  An age such as ``7d`` counts only the time in which the
         cluster has run, so a clock that is ahead cannot make new files look old."""
-        moment = await self.moment(under(folder), before, partial=True)
+        moment = await self.moment(_top(folder), before, partial=True)
         age = None
         if isinstance(before, str):
             with suppress(BadTime):  # it is the label of a snapshot
                 age = age_of(before)
         if not age:
             return moment
-        now = await self.moment(under(folder), partial=True)
+        now = await self.moment(_top(folder), partial=True)
         stamp = max(0, now.stamp - age // timedelta(microseconds=1))
         if stamp >= moment.stamp:
             return moment
@@ -395,12 +400,10 @@ class History:
             ended = await self._context.ask(m.EndIdleUploads(), m.UploadsEnded)
             count += ended.count
             length += ended.bytes
-        return evolve(await self._purge(prefix, None), uploads=count, upload_bytes=length)
+        return evolve(await self._purge(prefix, lambda each: True), uploads=count, upload_bytes=length)
 
-    async def _purge(self, prefix: str, stamp: int | None) -> Emptied:
-        """Erase the files with this prefix that are in the trash now.  With a ``stamp``, only those that were deleted
-        by then.
-        """
+    async def _purge(self, prefix: str, is_chosen: Callable[[m.TrashedFile], bool]) -> Emptied:
+        """Erase the chosen files with this prefix that are in the trash now."""
         files = size = 0
 
         async def purge(trashed: m.TrashedFile) -> None:
@@ -413,7 +416,7 @@ class History:
             size += trashed.info.size
 
         listed = self._client.trash(prefix, m.TrashOrder.NEWEST)  # so it never meets what is deleted meanwhile
-        await self._for_each((each async for each in listed if stamp is None or each.until <= stamp), purge)
+        await self._for_each((each async for each in listed if is_chosen(each)), purge)
         return Emptied(files, size)
 
     async def _for_each[Answer](
@@ -439,6 +442,8 @@ class History:
 
         :raises FileExists: the folder has a snapshot with this label, or of that very moment.
         """
+        if not _top(folder):
+            raise BadRequest("a snapshot keeps one bucket", hint="name it, or give / a schedule")
         with suppress(BadTime):
             parse_time(label, datetime.fromtimestamp(self._context.runtime.wall_time(), UTC))
             raise BadRequest(f"{label!r} would be read as a time", hint=f"choose another label, such as snap-{label}")
@@ -447,7 +452,7 @@ class History:
 
     async def snapshots(self, folder: str) -> tuple[Snapshot, ...]:
         """The snapshots of a top folder, oldest first."""
-        return (await self._context.ask(m.ListSnapshots(under(folder)), m.Snapshots)).snapshots
+        return (await self._context.ask(m.ListSnapshots(_top(folder)), m.Snapshots)).snapshots
 
     async def delete_snapshot(self, folder: str, label: str, *, bypass: bool = False) -> None:
         """Delete a snapshot, and with it the files that nothing else keeps.  Raises FileNotFound, Locked."""
@@ -480,8 +485,13 @@ class History:
     ) -> Answer:
         check_name(folder)
         return await self._context.mutate(
-            lambda operation: request(operation, under(folder), *fields), answer, repeatable=False
+            lambda operation: request(operation, _top(folder), *fields), answer, repeatable=False
         )
+
+
+def _top(folder: str) -> str:
+    """A top folder as requests name it.  ``/`` stands for the files outside buckets, whose folder is ""."""
+    return "" if folder == "/" else under(folder)
 
 
 def _came_by(version: m.Version, moment: Moment) -> bool:

@@ -128,6 +128,7 @@ class Agenda:
     async def _read_all(self) -> None:
         self._history = DueTimes()
         self._expiry = DueTimes()
+        await self._read([""])
         after = ""
         while folders := await self._services.database.read_stale(_folders_after, after):
             await self._read(folders)
@@ -164,5 +165,4 @@ def _folders_after(store: IKeyValueStore, after: str) -> list[str]:
 def _due_times(store: IKeyValueStore, folders: Iterable[str], now_ms: int) -> list[_Due]:
     state = Transaction.for_reading(store)
     state.head = evolve(state.head, time_ms=now_ms)
-    top_folders = filter(None, folders)  # "" has the defaults, and no past
-    return [_Due(each, snapshots.due_ms(state, each), expiry.folder_due_ms(store, each)) for each in top_folders]
+    return [_Due(each, snapshots.due_ms(state, each), expiry.folder_due_ms(store, each)) for each in folders]

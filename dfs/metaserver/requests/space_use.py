@@ -108,12 +108,14 @@ def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remed
     includes what a lock may keep.  What a mirror keeps is never included.
     """
     usage = past.usage
-    if (past.has_locked_snapshots and not with_locked) or not past.folder or _has_stuck_mirror(past):
+    if (past.has_locked_snapshots and not with_locked) or _has_stuck_mirror(past):
+        return 0, Remedy.DROP_HISTORY, ""
+    if not past.folder and not past.has_history:  # emptying the trash frees as much
         return 0, Remedy.DROP_HISTORY, ""
     versions = 0 if past.may_lock_versions and not with_locked else usage.version_bytes
     remedy = Remedy.DROP_VERSIONS if versions else Remedy.DROP_HISTORY
     held = 0 if past.mirrors and not past.has_history else usage.held_bytes
-    return usage.trashed_bytes + held + versions, remedy, past.folder
+    return usage.trashed_bytes + held + versions, remedy, past.folder or "/"
 
 
 def _stored(use: SpaceUse) -> int:

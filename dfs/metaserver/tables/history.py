@@ -54,8 +54,10 @@ def present_stamp(head: Head) -> int:
 
 
 def floor_of(get: Get, folder: str, head: Head) -> int:
-    """The oldest stamp from which on a folder's history is complete.  The folder "" stands for all folders."""
-    usage = get(schema.USAGE, folder)
+    """The oldest stamp from which on a folder's history is complete.  The folder "" stands for all folders, and the
+    name of a file outside buckets for all such files.
+    """
+    usage = get(schema.USAGE, top_folder(folder))
     if not folder:
         return max(head.first_stamp, head.highest_floor)
     return max(head.first_stamp, usage.floor if usage else head.floor)
@@ -72,17 +74,20 @@ def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEV
     folder = request.folder
     head = queries.head(store)
     clocks = clock.read(store)
-    if folder != top_folder(folder):
+    if folder != top_folder(folder) and not _is_only_file(store, folder):
         raise BadRequest(f"{folder!r} is not a top folder")
     if head is None or not clocks:
         raise NotReady("the history is not ready yet; try again in a moment")
 
     floor = floor_of(getter(store), folder, head)
     if request.label:
-        found = [each for each in list_snapshots(store, folder).snapshots if each.label == request.label]
+        found = [each for each in list_snapshots(store, top_folder(folder)).snapshots if each.label == request.label]
         if not found:
             raise FileNotFound(f"{folder!r} has no snapshot {request.label!r}", hint="`dfs snapshot list` shows them")
-        return m.Moment(folder, found[0].stamp, found[0].wall_ms, True, wall_time(clocks, floor))
+        stamp = found[0].stamp
+        return m.Moment(
+            folder, stamp, found[0].wall_ms, _is_whole(store, folder, stamp, head), wall_time(clocks, floor)
+        )
 
     stamp = present_stamp(head)
     if request.wall_ms is not None:
@@ -90,11 +95,23 @@ def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEV
             raise BadRequest("that time lies in the future", hint="check its time zone, and this machine's clock")
         stamp = clock.stamp_at(clocks, request.wall_ms, stamp)
     wall_ms = wall_time(clocks, max(stamp, time_ms * 1000 - 1)) if request.wall_ms is None else request.wall_ms
-    return m.Moment(folder, stamp, wall_ms, _is_exact(store, folder, stamp, head), wall_time(clocks, floor))
+    return m.Moment(folder, stamp, wall_ms, _is_whole(store, folder, stamp, head), wall_time(clocks, floor))
+
+
+def _is_only_file(store: IKeyValueStore, name: str) -> bool:
+    """Whether a name is or was that of a file outside buckets, and does not reach into a bucket as a prefix."""
+    is_file = schema.NAMES.get(store, name) is not None or schema.FORMER.scan(store, 1, name + "\0")
+    return "/" not in name and bool(is_file) and not schema.USAGE.scan(store, 1, name)
+
+
+def _is_whole(store: IKeyValueStore, folder: str, stamp: int, head: Head) -> bool:
+    """Whether all files of a moment are kept.  A snapshot of "" keeps no bucket, so it does not count for ""."""
+    return _is_exact(store, folder, stamp, head) if folder else stamp >= floor_of(getter(store), folder, head)
 
 
 def _is_exact(store: IKeyValueStore, folder: str, stamp: int, head: Head) -> bool:
-    return stamp >= floor_of(getter(store), folder, head) or schema.SNAPSHOTS.get(store, folder, stamp) is not None
+    is_snapshot = schema.SNAPSHOTS.get(store, top_folder(folder), stamp) is not None
+    return is_snapshot or stamp >= floor_of(getter(store), folder, head)
 
 
 def _check_exact(store: IKeyValueStore, when: When) -> None:

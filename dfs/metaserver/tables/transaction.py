@@ -30,7 +30,7 @@ from dfs.metaserver.tables.records import (
     UnderReplicated,
 )
 from dfs.metaserver.tables.table import MARK, Table
-from dfs.protocol.levels import LEVEL, LEVEL_6
+from dfs.protocol.levels import LEVEL, LEVEL_6, LEVEL_11
 from dfs.protocol.messages.audit import AuditedName
 from dfs.protocol.messages.folders import SCRATCH, HistorySettings, top_folder
 from dfs.protocol.messages.users import MAX_GROUPS, Group
@@ -298,9 +298,9 @@ class Transaction:
         return _NO_SETTINGS.settings.history if name.startswith(SCRATCH) else self.defaults().settings.history
 
     def history(self, name: str) -> HistorySettings:
-        """The window and the schedules that are in force for a name.  Names outside buckets have none."""
+        """The window and the schedules that are in force for a name.  Names outside buckets follow the default."""
         if "/" not in name:
-            return _NO_SETTINGS.settings.history
+            return (self.defaults() if self.has_level(LEVEL_11) else _NO_SETTINGS).settings.history
         own = self.folder(name).settings.history
         return own.in_force(self.default_history(name)) if self.defaults().default_stamp else own
 

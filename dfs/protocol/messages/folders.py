@@ -64,8 +64,9 @@ class HistorySettings:
     """The settings for a top folder's history, which only an admin changes.  Every moment within ``window_ms`` can be
     read, and with ``feed`` its changes are recorded.
 
-    Those of the folder "" are the default.  A bucket inherits the default's window unless it has its own or
-    ``is_window_off``, and the default's schedules unless it has its own or ``are_schedules_off``.
+    Those of the folder "" are the default, and hold for the files outside buckets.  A bucket inherits the default's
+    window unless it has its own or ``is_window_off``, and the default's schedules unless it has its own or
+    ``are_schedules_off``.
     """
 
     window_ms: U64 = 0

@@ -26,7 +26,7 @@ SnapshotLabel = Annotated[str, Text(255)]
 @record
 class GetMoment:
     """Look up a moment in a folder's past: that of the snapshot with this ``label``, else that of ``wall_ms``, else the
-    present.  The folder "" stands for all folders.
+    present.  The folder "" stands for all folders.  A file outside buckets has no folder, so its name stands for one.
     """
 
     folder: Name

@@ -159,10 +159,10 @@ class HistoryChanges:
         if (await files.folders.info("")).default_history is None:
             return
         await files.history.configure("/", keep=0.0, schedules=[])
-        for usage in [each async for each in files.folders.usage("") if each.folder not in ("", *FOLDERS)]:
+        for usage in [each async for each in files.folders.usage("") if each.folder not in FOLDERS]:
             for snapshot in await files.history.snapshots(usage.folder):
                 if snapshot.every_ms:
-                    await files.history.delete_snapshot(usage.folder, snapshot.label)
+                    await files.history.delete_snapshot(usage.folder or "/", snapshot.label)
 
     async def _drop_all(self, files: Client, folder: str) -> None:
         await files.history.configure(folder, keep=0.0, schedules=[], feed=False)

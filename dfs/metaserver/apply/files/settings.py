@@ -186,6 +186,8 @@ def name_came(state: Transaction, name: str) -> None:
     _make_again(state, folder)
     if folder and state.defaults().default_stamp and state.default_history(folder).schedules:
         _begin_inherited_schedules(state, folder)
+    if not folder and (record := state.defaults()).schedule_ms == NEVER:  # they rest while no file lies outside buckets
+        state.put_folder(folder, evolve(record, schedule_ms=0))
     if name == folder and (record := state.folder(name)).is_closing:
         state.put_folder(name, evolve(record, is_closing=False))
 

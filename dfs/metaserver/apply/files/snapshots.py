@@ -4,9 +4,9 @@ A snapshot is one row, whatever the folder holds.  It takes effect when a file i
 When a window moves on or a snapshot is dropped, the leader has the files that they held passed on, NAMES_PER_ENTRY
 an entry.
 
-The settings of the folder "" are the default of all buckets (Transaction.history).  Nothing is copied into the buckets,
-so one entry changes them all.  An inherited schedule takes no snapshots of a bucket that is gone.  It drops those that
-are left as their time ends, and then nothing remains of the bucket.
+The settings of the folder "" are the default of all buckets (Transaction.history), and hold for the files outside
+buckets.  Nothing is copied into the buckets, so one entry changes them all.  An inherited schedule takes no snapshots
+of a bucket that is gone.  It drops those that are left as their time ends, and then nothing remains of the bucket.
 """
 
 import shlex
@@ -16,7 +16,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import TendHistory
-from dfs.metaserver.apply.files import feed, locks, past, public_folders, settings, subscriptions
+from dfs.metaserver.apply.files import feed, locks, past, public_folders, quota, settings, subscriptions
 from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables.clock import date_of, wall_time
 from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
@@ -35,7 +35,7 @@ from dfs.metaserver.tables.schema import (
 )
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, HistoryGone, Locked, PreconditionFailed
-from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL
+from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL, LEVEL_11
 from dfs.protocol.messages import Done, HistorySettings, Schedule
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import (
@@ -68,7 +68,7 @@ def set_history(state: Transaction, command: SetHistory) -> Done:
     if command.former != record.settings.history:
         raise PreconditionFailed(f"somebody else changed the history settings of {quoted(folder)}", hint="try again")
     if is_default:
-        state.put_folder(folder, evolve(record, default_stamp=state.stamp()))
+        state.put_folder(folder, evolve(record, default_stamp=state.stamp(), schedule_ms=0))
         settings.change(state, folder, history=history)
         return Done()
     if not history.feed:
@@ -113,11 +113,17 @@ def _check_feed_is_unused(state: Transaction, folder: str) -> None:
 
 
 def drop_history(state: Transaction, command: DropHistory) -> Done:
-    check_top_folder(command.folder)
+    _check_has_past(state, command.folder)
     record = state.folder(command.folder)
     stamp = max(record.dropped_before, min(command.stamp, present_stamp(state.head)))
     state.put_folder(command.folder, evolve(record, dropped_before=stamp))
     return Done()
+
+
+def _check_has_past(state: Transaction, folder: str) -> None:
+    """Raises BadRequest unless this is a bucket, or "" for the files outside buckets."""
+    if folder or not state.has_level(LEVEL_11):
+        check_top_folder(folder)
 
 
 # ---- snapshots
@@ -128,7 +134,7 @@ def _all(state: Transaction, folder: str) -> list[SnapshotRecord]:
 
 
 def _labelled(state: Transaction, folder: str, label: str) -> SnapshotRecord:
-    check_top_folder(folder)
+    _check_has_past(state, folder)
     for row in _all(state, folder):
         if row.snapshot.label != label:
             continue
@@ -235,7 +241,7 @@ def _run_schedules(state: Transaction, folder: str, after_round: bool = False) -
         return
 
     record = evolve(state.folder(folder), schedule_ms=min(due, default=NEVER))
-    if is_gone and record.schedule_ms == NEVER:
+    if folder and is_gone and record.schedule_ms == NEVER:
         record = evolve(record, schedule_ms=0, default_stamp=0)
     elif record.settings.history.inherits_schedules:
         record = evolve(record, default_stamp=state.defaults().default_stamp)
@@ -243,7 +249,9 @@ def _run_schedules(state: Transaction, folder: str, after_round: bool = False) -
 
 
 def _is_gone(state: Transaction, folder: str) -> bool:
-    """Whether a bucket has neither a name nor schedules of its own."""
+    """Whether a bucket has neither a name nor schedules of its own.  For "", whether no file lies outside buckets."""
+    if not folder:
+        return not quota.usage(state, folder).files
     return state.folder(folder).settings.history.inherits_schedules and state.first(NAMES, folder) is None
 
 
@@ -307,7 +315,7 @@ def due_ms(state: Transaction, folder: str) -> int:
 def maintain_history(state: Transaction, command: TendHistory) -> Changed:
     """Run one step of the upkeep of a folder's history: take scheduled snapshots, trim the feed, release old files."""
     folder = command.folder
-    if folder:  # the files outside buckets have a past too, if a whole mirror reads them
+    if folder:  # the files outside buckets have a past too
         check_top_folder(folder)
     if _schedules_due_ms(state, folder) <= state.head.time_ms:
         _run_schedules(state, folder)
