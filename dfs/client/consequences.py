@@ -1,17 +1,20 @@
-"""Says what a change of a bucket's settings would erase.  The command and the console ask before they make it.
+"""Says what a change of a bucket's settings would erase, and what a rename leaves behind.  The command and the console
+ask before they make such a change.
 
 Each function returns sentences for the owner, or "" if the change needs no question.
 """
 
 from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
 
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.expiry import older_than, with_ids
 from dfs.client.folders import is_marker
 from dfs.health.words import count, joined, listed
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import ExpiryRule, Version
-from dfs.protocol.messages.folders import FolderInfo, Schedule
+from dfs.protocol.messages.folders import FolderInfo, Schedule, top_folder
 from dfs.protocol.messages.history import Moment, Snapshot
 from dfs.runtime.units import format_duration, format_size
 
@@ -32,6 +35,41 @@ def _held(info: FolderInfo) -> str:
     past = info.past
     amount = f"History and snapshots hold {count(past.held, 'file')} with {format_size(past.held_bytes)}."
     return amount if past.held else ""
+
+
+# ---- renames
+
+
+async def of_rename(fs: Client, folder: str) -> str:
+    """What ends when a folder is renamed, and what stays with its old name.  Ask before the rename."""
+    return joined(await _public_access_left(fs, folder), await _rights_left(fs, folder))
+
+
+async def _public_access_left(fs: Client, folder: str) -> str:
+    bucket = top_folder(folder)
+    with suppress(PermissionDenied):  # the rename itself says what is missing
+        public = (await fs.folders.info(bucket)).settings.public
+        within = {rule.prefix for rule in public.rules(bucket) if rule.prefix.startswith(folder)}
+        if folder != bucket and within.difference(public.policy.tied or ()):
+            return f"The bucket's policy keeps the name {folder} public, also for a later folder."
+        if within:
+            return f"Public access to {folder} ends."
+    return ""
+
+
+async def _rights_left(fs: Client, folder: str) -> str:
+    try:
+        holders = await fs.folders.right_holders(folder)
+    except PermissionDenied, UnknownRequest:  # a server of 0.8.0 cannot tell
+        return ""
+    if not holders.count:
+        return ""
+    more = holders.count - len(holders.first)
+    whose = listed([*holders.first, *[f"{more:,} more"] * bool(more)]) if holders.first else "some users"
+    return (
+        f"The rights of {whose} stay with the name {folder}, and hold for a later folder of that name."
+        " An admin changes them with `dfs user`."
+    )
 
 
 # ---- snapshots

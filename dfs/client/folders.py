@@ -22,6 +22,7 @@ from dfs.protocol.errors import FileNotFound, FolderNotEmpty, Forbidden, Permiss
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.policies import MAX_SCHEMES
+from dfs.protocol.messages.public import check_protection_stays
 from dfs.protocol.redundancy import Scheme, best_scheme, policy_for
 from dfs.protocol.values import PIECE, Properties
 
@@ -62,6 +63,18 @@ async def remove_emptied(context: Context, folder: str) -> None:
     if folder and folder == top_folder(folder):
         with suppress(FileNotFound, FolderNotEmpty, Forbidden):
             await context.mutate(partial(m.RemoveFolder, folder=folder, leaves_versions=True), m.Done, repeatable=False)
+
+
+async def check_may_dissolve(context: Context, folder: str, target: str) -> None:
+    """Raises Forbidden if a bucket would lose its Deny or its public access block, were its files moved to ``target``
+    one by one.  The cluster checks this only for a rename of the whole folder.
+    """
+    if not folder or folder != top_folder(folder):
+        return
+    own = (await context.ask(m.GetFolder(folder), m.FolderInfo)).settings.public
+    if own.block or own.policy.denials:
+        of_target = (await context.ask(m.GetFolder(top_folder(target)), m.FolderInfo)).settings.public
+        check_protection_stays(folder, own, of_target)
 
 
 async def one_level(read: Read, prefix: str) -> AsyncIterator[FileInfo | Folder]:
@@ -225,7 +238,9 @@ class Folders:
         A file is ``left`` where its new name is taken (unless ``replace``) or too long, or a quota forbids it.
         A top folder takes its settings along, if the target is a top folder that holds nothing.
         With ``exclusive`` the target must be missing or empty, so only one of several renames to it succeeds.
-        Raises FileNotFound, FolderNotEmpty.
+        Public access to the folder ends, and the rights of users keep the old name (:meth:`right_holders`).
+        Raises FileNotFound, FolderNotEmpty, and Forbidden for a bucket that would lose its Deny or its public access
+        block.
         """
         check_name(folder)
         check_name(target)
@@ -241,6 +256,13 @@ class Folders:
             await deferLater(context.runtime.reactor, POLL_INTERVAL)
             state = await context.ask(m.GetFolderRename(old, state.number), FolderRename)
         return state
+
+    async def right_holders(self, folder: str) -> m.RightHolders:
+        """The users, policies and keys whose rights name a folder or something in it.  It needs the right to delete
+        the whole folder, and only an admin gets the names.
+        """
+        check_name(folder)
+        return await self._context.ask(m.GetRightHolders(under(folder)), m.RightHolders)
 
     async def usage(self, prefix: str = "") -> AsyncIterator[Usage]:
         """List the usage of each top folder that begins with ``prefix``.  The folder "" holds the names without a

@@ -32,6 +32,7 @@ from dfs.cli.files.names import Move, either, line, within
 from dfs.cli.files.past import as_of, at_flags, shared_folder, undoable
 from dfs.cli.files.tally import Tally
 from dfs.cli.output import Bar, print_error, print_json, printable, show_time, table
+from dfs.client import consequences
 from dfs.client.api import Client
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
@@ -40,6 +41,7 @@ from dfs.client.upload.upload import show_digest
 from dfs.protocol.messages import ChunkInfo, FileInfo, Replica, Usage
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.policies import MAX_SCHEMES
+from dfs.protocol.messages.public import check_protection_stays
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.units import format_size
 
@@ -322,7 +324,7 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
     if is_one and is_new_name:
         is_done = False
         if not keep:
-            is_done = await rename_in_cluster(client, under(sources[0]), under(target), options.force, tally)
+            is_done = await rename_in_cluster(client, options, under(sources[0]), under(target), tally)
         if not is_done:
             await client.trees.rename(sources[0], target, tally.ended, replace=options.force, keep=keep)
         if not tally.counts:
@@ -339,27 +341,48 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
         await check_not_within(client, options, sources, target)
     if is_one and not keep and not await is_file(client, sources[0].removesuffix("/") or "/"):
         folder = under(sources[0])
-        if await rename_in_cluster(client, folder, under(within(target, folder)), options.force, tally):
+        if await rename_in_cluster(client, options, folder, under(within(target, folder)), tally):
             return tally.finish(f"{printable(sources[0])} to {printable(target)}")
 
     whole = [] if keep else await _whole_top_folders(client, options, sources)
+    for bucket in whole:
+        own, of_target = [(await client.folders.info(top_folder(each))).settings.public for each in (bucket, target)]
+        check_protection_stays(bucket, own, of_target)
+    moves_folders = options.recursive and not keep and not is_one
+    left_behind = await _left_behind(client, options, sources) if moves_folders else []
+
     for folder, found in await groups(client, options, sources, tally, target):
         await client.trees.rename(folder, target, tally.ended, replace=options.force, files=found, keep=keep)
     for folder in whole:
         await client.folders.remove_emptied(folder)
+    for sentences in filter(None, left_behind):
+        print_error(0, sentences, "", options.json)
     return tally.finish(f"{printable(names.title(sources))} to {printable(target)}")
 
 
-async def rename_in_cluster(client: Client, folder: str, target: str, replace: bool, tally: Tally) -> bool:
+async def _left_behind(client: Client, options: argparse.Namespace, sources: list[str]) -> list[str]:
+    """Say for each folder among the sources what stays with its old name."""
+    folders = [under(name) for name in sources if name.strip("/") and not await pattern_of(client, name, options)]
+    return [await consequences.of_rename(client, each) for each in folders if await is_folder(client, each)]
+
+
+async def rename_in_cluster(
+    client: Client, options: argparse.Namespace, folder: str, target: str, tally: Tally
+) -> bool:
     """Have the cluster rename a whole folder, and return whether all files were moved.  If not, the caller tries them
     one by one, which shows what is wrong with each.
     """
     if folder.startswith(target) or target.startswith(folder):
         return False
+    left_behind = await consequences.of_rename(client, folder)
     try:
-        done = await client.folders.rename(folder, target, replace, lambda now: tally.reached(now.moved, now.bytes))
+        done = await client.folders.rename(
+            folder, target, options.force, lambda now: tally.reached(now.moved, now.bytes)
+        )
     except FileNotFound:
         return False
+    if left_behind:
+        print_error(0, left_behind, "", options.json)
     tally.reached(done.moved, done.bytes)
     return not done.left
 

@@ -300,7 +300,7 @@ class UndoTests(HistoryCase):
         it holds, and a move that finds nothing end nothing."""
         for folder in "pqrs":
             self.put(f"{folder}/{folder}", b"1")
-            self.dfs(f"public {folder} --allow read")
+            self.cluster.run(self.fs.users.set_public_policy(f"{folder}/", None, Right.LIST))  # this makes no marker
         for line in "cp -r p q copies/", "mv -r p q 'r/*' moved/":
             self.dfs(line)
         for folder in "rs":
@@ -315,7 +315,8 @@ class UndoTests(HistoryCase):
         self.dfs("rm -r p")
         self.assertEqual((self.document("public"), self.document("expire p")), ([], []))
         self.assertIn("except its public access", self.dfs("undo p --to 5s --yes"))
-        self.assertEqual((self.contents(), self.document("public"), len(self.document("expire p"))), (FILES, [], 1))
+        self.assertEqual(self.contents(), FILES | {"p/": b""})
+        self.assertEqual((self.document("public"), len(self.document("expire p"))), ([], 1))
         self.put("p/fits", b"1")
 
     def test_changes_at_the_quota(self):

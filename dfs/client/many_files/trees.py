@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 
 from dfs.client.errors import BadName, LocalFileChanged, LocalFileError
-from dfs.client.folders import is_marker, remove_emptied, under
+from dfs.client.folders import check_may_dissolve, is_marker, remove_emptied, under
 from dfs.client.many_files.local_names import LocalNames
 from dfs.client.many_files.many import DownloadMany, Ended, OnFileDone, Pair, UploadMany, next_of
 from dfs.client.names import check_name, check_parallel
@@ -175,12 +175,15 @@ class Trees:
         :param files: rename these, whose names begin with ``prefix``, and not all.
         :param keep: each file keeps its name, and a copy gets the new one; see :meth:`dfs.client.api.Client.copy`.
         :raises BadName: one of the two lies below the other.
+        :raises Forbidden: a whole bucket would lose its Deny or its public access block.
         :raises Unavailable: as :meth:`upload`.
         """
         old = under(prefix)
         new = under(target)
         if files is None and (old.startswith(new) or new.startswith(old)):
             raise BadName(f"{old!r} cannot move to {new!r}: one lies below the other", "move it via a third name")
+        if files is None and not keep:
+            await check_may_dissolve(self._requests.context, old, new)
         act = self._copy if keep else self._rename
         outcomes = set[bool]()
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from dfs.client import consequences
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.gateway.console.call import Call
@@ -10,8 +11,7 @@ from dfs.protocol.messages import Right
 from dfs.protocol.messages.folders import top_folder
 
 RENAMED_BUCKET = (
-    "S3 programs and the rights of users keep the bucket's old name, so you must change them yourself."
-    " Snapshots stay under the old name too, and public access ends."
+    "S3 programs keep the bucket's old name, so you must change them yourself. Snapshots stay under the old name too."
     " A backup waits for your word before it deletes its copy of the old bucket."
 )
 PUBLIC_RIGHTS = {Right.READ: "read", Right.LIST: "list", Right.WRITE: "replace", Right.DELETE: "delete"}
@@ -33,6 +33,9 @@ async def question(call: Call, new_names: Mapping[str, str], folder: str) -> str
     for bucket in buckets:
         if bucket in new_names.values():
             warnings.append(RENAMED_BUCKET)
+    for old in new_names:
+        if may_write and old.endswith("/"):
+            warnings.append(await consequences.of_rename(call.fs, old))
     return " ".join(filter(None, warnings))
 
 

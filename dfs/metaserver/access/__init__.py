@@ -7,6 +7,7 @@
     public          the statements of buckets, for those who come through a gateway
     hidden_tags     keeps tags from those to whom a policy denies them
     own_keys        what users may do with their own keys
+    right_holders   whose rights name a folder
     session_grants  what an answer allows at chunk servers
     user_keys       whose key a number is, and its secret, which the tables hold sealed
     saved_users     the users and their secrets, sealed for a backup

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from dfs.metaserver.access.right_holders import right_holders
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
@@ -12,7 +13,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import expiry, folders
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
-from dfs.protocol.messages.folders import PastUsage
+from dfs.protocol.messages.folders import MAX_HOLDERS, PastUsage
 from dfs.protocol.rights.evaluation import Principal
 
 
@@ -65,6 +66,11 @@ class FolderRequests:
     async def rename_progress(self, request: m.GetFolderRename) -> m.FolderRename:
         self._leading()
         return await self._database.read(folders.rename_progress, request.folder, request.number)
+
+    async def right_holders(self, request: m.GetRightHolders, user: Principal) -> m.RightHolders:
+        self._leading()
+        found = list(right_holders(self._services.machine.accounts, request.folder))
+        return m.RightHolders(len(found), tuple(found[:MAX_HOLDERS]) if user.admin else ())
 
     async def usage(self, request: m.ListUsage, user: Principal) -> m.UsagePage:
         await self._leading().run(PeriodicJob.USAGE)

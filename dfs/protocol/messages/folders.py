@@ -22,6 +22,7 @@ MAX_FILTER_TAGS = 10  # of one rule; a file has no more
 MAX_FILTER_BYTES = 32 << 10  # of the tags in all rules of a top folder, so that the rules fit into a message twice
 NO_AGE_MS = 1  # the least ``older_after_ms`` of a rule, since 0 is never
 MAX_REMOVALS = 8  # of one top folder, whose settings are kept
+MAX_HOLDERS = 5  # of rights, that an answer names
 SCRATCH = ".dfs-"  # begins the names of top folders that dfs makes for itself, such as that of `dfs bench`
 
 
@@ -226,6 +227,23 @@ class FolderRename:
 class GetFolderRename:
     folder: Name
     number: U64
+
+
+@record
+class GetRightHolders:
+    """Ask whose rights name a folder, or a name in it.  Those rights do not follow a rename."""
+
+    folder: Name
+
+
+@record
+class RightHolders:
+    """How many users, policies and keys have rights that name a folder.  An admin also gets the ``first`` of them, as
+    in "the user ann".
+    """
+
+    count: U64
+    first: Annotated[tuple[Name, ...], AtMost(MAX_HOLDERS)]
 
 
 @record

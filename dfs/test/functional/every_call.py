@@ -165,6 +165,7 @@ async def folders(do, box):
     await do("fs.folders.coding")
 
     await do("fs.folders.make", f"{box}empty")
+    await do("fs.folders.right_holders", f"{box}empty")
     await do("fs.folders.rename", f"{box}empty", f"{box}renamed")
     await do("fs.folders.remove", f"{box}renamed")
     await do("fs.folders.remove_emptied", box)

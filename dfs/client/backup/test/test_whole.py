@@ -34,7 +34,7 @@ from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.route import MAX_SMALL_FILE
 from dfs.client.sync.test.test_bucket_settings import SAMPLES
-from dfs.metaserver.tables import unprotected
+from dfs.metaserver.tables import schema, unprotected
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.values import MAX_OWN, LockMode, Properties
@@ -440,6 +440,25 @@ class RestoreTests(WholeCase):
         self.write_at_target(STATE, json.dumps(state).encode())
         self.restore()
         self.assertTrue(self.works(self.reader))
+
+    @slow
+    def test_public_folder_stays_tied(self):
+        """A restored rule of `dfs public` still ends with its folder."""
+        self.do(self.fs.users.set_public("a/pub/", m.Right.READ))
+        self.round()
+        self.restore()
+        self.assertEqual(self.do(self.new.users.public()), [m.Rule("a/pub/", m.Right.READ.value)])
+        self.do(self.new.folders.remove("a/pub/"))
+        self.assertEqual(self.do(self.new.users.public()), [])
+
+    @slow
+    def test_past_outside_buckets_ends(self):
+        """A file outside buckets that only an earlier round's snapshot holds gives its space back."""
+        for content in b"first", b"second":
+            self.do(self.fs.upload(content, "loose", replace=True))
+            self.round()
+        self.world.run(30)
+        self.assertEqual(schema.FOLDERS.get(self.cluster.leader().program._machine.store, "").dropped, ())
 
     @slow
     def test_killed_at_each_change(self):

@@ -34,9 +34,19 @@ class RenameTests(ChangeCase):
         """A bucket is renamed only after the user has heard what keeps the old name."""
         self.store("box/a")
         request = {"source": "box/", "parent": "", "name": "crate"}
-        self.assertIn("rights of users keep the bucket's old name", self.call("POST rename", **request)["ask"])
+        self.assertIn("S3 programs keep the bucket's old name", self.call("POST rename", **request)["ask"])
         self.assertIn("box/a", self.contents())
         self.assertEqual(self.call("POST rename", **request, confirmed=True)["name"], "crate/")
+
+    def test_rights_left_behind(self):
+        """A rename or a move of a folder says whose rights keep the old name, and that public access ends."""
+        self.store("box/anna/a", "box/web/b", "box/to/c")
+        self.user_with(Right.READ, "box/anna/")
+        self.cluster.run(self.fs.users.set_public("box/web/", Right.READ))
+        renaming = self.call("POST rename", source="box/anna/", parent="box/", name="ann")
+        self.assertRegex(renaming["ask"], r"^The rights of the user \w+ stay with the name box/anna/")
+        moving = self.call("POST move", files=[{"name": "box/web/", "version": "0"}], to="box/to/")
+        self.assertEqual(moving["ask"], "Public access to box/web/ ends.")
 
     def test_public_asks(self):
         """A rename or a move asks if anyone could then do more with the files, and only then."""
