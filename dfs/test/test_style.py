@@ -14,7 +14,7 @@ GLOBAL_DRAWS = re.compile(r"random\.(?!Random$|SystemRandom$)\w+$")
 RESUMES = re.compile(r"(?<!timer)(?<!late)\.(cancel|callback|errback)$")
 GENERICS = ("Callable", "dict", "list", "set", "tuple", "Mapping", "Sequence", "Literal")
 UNFINISHED = re.compile(r"\b(?:TODO|FIXME|XXX|HACK)\b")
-FOREIGN_PATHS = re.compile(r"(?<![\w.}/])/(?:work|root|home|Users)/")  # what only exists on one person's machine
+FOREIGN_PATHS = re.compile(r"/(?<![\w.}/]/)(?:work|root|home|Users)/")  # what only exists on one person's machine
 
 
 def within(name: str, packages: Iterable[str]) -> bool:
@@ -69,6 +69,7 @@ class StyleTests(SynchronousTestCase):
             (
                 f"{module.name}:{line}"
                 for module in modules()
+                if "sleep" in module.text
                 for line, name in [*module.calls(), *module.imports()]
                 if name == "time.sleep"
             ),
@@ -204,6 +205,7 @@ class TrackedFilesTests(SynchronousTestCase):
         return [
             f"{name}:{number}: {line.strip()[:80]}"
             for name, text in files
+            if pattern.search(text)
             for number, line in enumerate(text.splitlines(), 1)
             if pattern.search(line)
         ]
