@@ -24,13 +24,14 @@ help:
 	@echo 'make test-rest        slow unit tests, simulations, the other tests on real processes, browser, lab, mount, planted bugs, counts'
 	@echo 'make test ONLY=WORDS  only these groups, or the tests with these words in their names, of either target'
 	@echo '                      groups: lint documents units slow simulated functional browser lab mount newest planted counts seeds'
+	@echo '                      an interrupted run goes on where it stopped, while the tree is unchanged'
 	@echo 'make setup-system     install the Debian packages without which some tests are skipped (root or sudo)'
 	@echo 'make lint             ruff, mypy and the layers of imports'
 	@echo 'make docs             write the references and the man page, build the site in .build/site, check the documents'
 	@echo 'make functional N=10  all tests of dfs/test/functional, N times, up to the first failure'
 	@echo 'make front-ends       the console in Chromium, all S3 clients; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
 	@echo '                      real programs on a mount; with FSX=PATH and PJDFSTEST=PATH those two programs too'
-	@echo 'make planted          prove that each planted bug turns its test red'
+	@echo 'make planted          prove that each planted bug turns its test red; test-rest proves only the changed ones'
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
 	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, full disks, blind hunts'
 	@echo 'make chaos            ten minutes of faults on three machines of dfs serve; needs root'
@@ -97,7 +98,7 @@ lab: setup
 	@$(RUN) tools/check.py lab
 
 planted: setup
-	@$(RUN) tools/check.py planted
+	@$(RUN) tools/check.py --rest planted
 
 soak: setup
 	@$(RUN) -m dfs.cli.main sim --seed $(SEED) --hours $(HOURS) --jobs $(JOBS) --shrink $(if $(CALM),--calm)

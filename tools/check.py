@@ -7,6 +7,9 @@ a whole name, such as `dfs sim --seed 5`, choose only that.  Each check and each
 says `N passed, N failed, N skipped`.  A skip that tools/allowed_skips.txt does not list is a failure.  A test on real
 processes that fails runs once more at the end, alone.  If it passes then, it is printed as unsteady, and still counts
 as failed.  Logs are in .build/.
+
+A run that was interrupted goes on where it stopped (tools/journal.py).  `--rest` without words leaves out the planted
+bugs that are unchanged since their recorded proof (tools/proven.py).  Only `--rest` rewrites that record.
 """
 
 import argparse
@@ -15,13 +18,15 @@ import os
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from groups import QUICK_GROUPS, Group, all_groups, chosen_plants, quick
 from jobs import Done, Job, run_jobs
-from planted import evaluate_proofs
+from journal import Journal
+from planted import evaluate_proofs, read_plants
+from proven import Record
 from trials import BUILD, ROOT, Outcome, import_product
 
 MAX_FAILED_TWICE = 5
@@ -108,14 +113,29 @@ def run_again(failed: Sequence[Done]) -> list[Done]:
     return final
 
 
-def run(jobs: Sequence[Job]) -> list[Done]:
+def resume(jobs: Sequence[Job], journal: Journal) -> Iterator[Done]:
+    """Yield the jobs that had finished before an interruption.  Then run the others, and yield each as it ends."""
+    finished = journal.read()
+    if finished:
+        print(f"resuming after {len(finished)} of {len(jobs)} jobs; to start anew, delete .build/journal", flush=True)
+    yield from finished
+
+    skipped = {done.job for done in finished}
+    for done in run_jobs([job for job in jobs if job not in skipped]):
+        journal.append(done)
+        yield done
+
+
+def run(jobs: Sequence[Job], journal: Journal) -> list[Done]:
     """Run jobs, and report each failure as soon as it is known."""
     final: list[Done] = []
     doubtful: list[Done] = []
-    for done in run_jobs(jobs):
+    for done in resume(jobs, journal):
         report("FAILED", failures(done.outcomes))
         (doubtful if failures(done.outcomes) and done.job.again else final).append(done)
-    return final + run_again(doubtful)
+    final += run_again(doubtful)
+    journal.delete()
+    return final
 
 
 def check_skips(outcomes: Iterable[Outcome]) -> list[Outcome]:
@@ -197,12 +217,23 @@ def main() -> int:
         if options.list:
             print("\n".join(f"{name:10}  {member}" for name, members in chosen.items() for member in members))
             return 0
+
+        record = Record(read_plants()) if options.rest and chosen.get("planted") else None
+        unchanged = record.unchanged if record and not options.words else set()
+        if unchanged:
+            chosen["planted"] = [proof for proof in chosen["planted"] if proof not in unchanged]
         jobs = [job for name, group in groups.items() if chosen.get(name) for job in group.jobs(chosen[name])]
+        journal = Journal(jobs, chosen)
         for _ in range(options.times):
-            outcomes += count(run(jobs), chosen.get("planted", []))
+            outcomes += count(run(jobs, journal), chosen.get("planted", []))
             if failures(outcomes):
                 break
+
+    if record:
+        record.rewrite(outcomes)
     report_costs(outcomes, "durations-rest.txt" if options.rest else "durations.txt")
+    if unchanged:
+        print(f"unchanged planted bugs: {len(unchanged)}, neither proven again nor counted; `make planted` proves all")
     for line in failures(outcomes):
         print(f"{'unsteady' if line.unsteady else 'failed'} {line.test}")
     print(f"{time.monotonic() - began:.0f} s\n{tally(outcomes)}", flush=True)
@@ -210,4 +241,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit("interrupted; the same command goes on from here while the tree is unchanged")

@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import extras
@@ -43,7 +43,7 @@ SLOWEST_TESTS = (
 STORIES = ("ReadmeTests.test_readme", "StoryTests.test_short_story")
 """The ends of the names of the tests on real processes that `make test` runs."""
 SIMULATED = ("dfs.simulation.", "dfs.raft.test.simulator.", "dfs.test.crash.")
-"""The packages of the group `simulated`."""
+"""The packages of the group `simulated`.  It also has the tests with the mark of that name."""
 WITH_NEWEST = (
     "dfs.gateway.test.test_headers", "dfs.client.sync", "dfs.test.functional.test_mirror",
     "dfs.test.functional.test_sync_s3",
@@ -93,9 +93,15 @@ def planted_bugs_apply() -> list[Outcome]:
     """Check that the patch of each planted bug still applies.  The group `planted` proves that each makes its test
     fail.
     """
-    lines = {each.name: ["git", "apply", "--check", str(each.path)] for each in planted.read_plants()}
-    found = [line for applies in commands("lint", lines).values() for line in applies()]
-    return [line for line in found if line.outcome == "failed"] or [Outcome("planted bugs apply", "passed", 0.0, "")]
+    check = ["git", "apply", "--check"]
+    patches = {plant.name: str(plant.path) for plant in planted.read_plants()}
+    together = command("planted bugs apply", TIMEOUTS["lint"], [*check, *patches.values()], execute)
+    if together[0].outcome == "passed":
+        return together
+
+    # git names the file that does not fit, but not the patch.
+    alone = commands("lint", {name: [*check, path] for name, path in patches.items()})
+    return [line for applies in alone.values() for line in applies() if line.outcome == "failed"] or together
 
 
 def lint() -> Group:
@@ -143,21 +149,31 @@ def unit_modules(simulated: bool) -> list[str]:
     return [name for name in names if name != DOCUMENTS and name.startswith(SIMULATED) == simulated]
 
 
-def marked_tests() -> list[str]:
-    """Return the unit tests that a mark leaves to `make test-rest`.  Only modules that import a mark are loaded."""
-    texts = {name: (ROOT / f"{name.replace('.', '/')}.py").read_text("utf-8") for name in unit_modules(False)}
-    return list_tests([name for name, text in texts.items() if "dfs.test.marks" in text], only_marked=True)
+@cache
+def unit_tests() -> dict[str, str]:
+    """Return the tests of the unit modules, each with the group of its mark.  It imports them all, which takes seconds.
+
+    A module that cannot be imported stands for its tests.  It goes to the group `slow`, whose run then fails.
+    """
+    names = unit_modules(False)
+    found = list_tests(names)
+    return found | dict.fromkeys(found.keys() & names, "slow")
+
+
+def marked_tests(group: str) -> list[str]:
+    """Return the unit tests that a mark moves to this group."""
+    return [name for name, mark in unit_tests().items() if mark == group]
 
 
 def module_jobs(group: str, names: Sequence[str]) -> list[Job]:
-    """Make one job for each module of tests.  Of the unit tests, the marked ones are left to the group `slow`."""
+    """Make one job for each module of tests.  Of the unit tests, the marked ones are left to other groups."""
     run = partial(run_tests, timeout=UNITS_TIMEOUT, without_marked=group == "units")
     return [Job(group, partial(run, name, [name])) for name in names]
 
 
 def split_jobs(group: str, names: Sequence[str]) -> list[Job]:
     """Split these tests, and those of these modules, into jobs of a few tests each, since some modules take minutes."""
-    tests = list_tests(names)
+    tests = list(list_tests(names))
     parts = [tests[start : start + A_JOB] for start in range(0, len(tests), A_JOB)]
     return [Job(group, partial(run_tests, f"{group}-{part[0]}", part, UNITS_TIMEOUT)) for part in parts]
 
@@ -215,8 +231,8 @@ def all_groups(scratch: Path, chosen: Mapping[str, Sequence[str]]) -> dict[str, 
         "functional": on_processes("functional", "dfs/**/test/**/functional/**/test_*.py"),
         "newest": newest(),
         "counts": checks("counts", commands("counts", {"bench.counts": ["bench.counts", "--check"]})),
-        "simulated": Group(partial(unit_modules, True), partial(split_jobs, "simulated")),
-        "slow": Group(marked_tests, partial(split_jobs, "slow")),
+        "simulated": Group(lambda: [*unit_modules(True), *marked_tests("simulated")], partial(split_jobs, "simulated")),
+        "slow": Group(partial(marked_tests, "slow"), partial(split_jobs, "slow")),
         "planted": Group(lambda: [plant.proof for plant in planted.read_plants()], planted_jobs),
         "seeds": seeds(),
     }

@@ -21,6 +21,7 @@ from pathlib import Path
 
 from imported import Imported
 from jobs import CORES, Job
+from sources import source_files
 from trials import BUILD, ROOT, Outcome, execute, run_tests
 
 TIMEOUT = 240.0  # seconds, one test, also beside others
@@ -74,12 +75,9 @@ def read_plants(only: str | None = None) -> list[Plant]:
 def copy_tree(target: Path) -> None:
     """Copy the source tree to ``target``, without its history and without what git ignores."""
     target.mkdir()
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--deduplicate"]
-    listing = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout.decode()
-    for name in filter(None, listing.split("\0")):
-        if (ROOT / name).is_file():
-            (target / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(ROOT / name, target / name)
+    for name in source_files():
+        (target / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(ROOT / name, target / name)
 
 
 def healthy_tree(scratch: Path) -> Path:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, TextIO
 
+from twisted.trial import _synctest
 from twisted.trial.reporter import Reporter
 from twisted.trial.runner import ErrorHolder, TestLoader, TestSuite, TrialRunner
 from twisted.trial.unittest import TestCase
@@ -122,21 +123,24 @@ def leaves(suite: Any) -> Iterator[Any]:
         yield suite
 
 
-def is_marked(test: Any) -> bool:
-    """Whether this test, or its class, has a mark of dfs.test.marks that stands in the module of that class."""
+def mark_of(test: Any) -> str:
+    """Return the group to which a mark of dfs.test.marks moves this test, or ""."""
+    if getattr(test, "is_marked_simulated", False):
+        return "simulated"
     method = getattr(test, getattr(test, "_testMethodName", ""), None)
-    return any(getattr(each, "marked_in", None) == type(test).__module__ for each in (method, type(test)))
+    is_slow = any(getattr(each, "marked_in", None) == type(test).__module__ for each in (method, type(test)))
+    return "slow" if is_slow else ""
 
 
-def find(module: str, only_marked: bool = False) -> list[str]:
-    """The names of the tests that trial finds in a module, inherited ones too.
+def find(module: str) -> dict[str, str]:
+    """The names of the tests that trial finds in a module, inherited ones too, each with the group of its mark.
 
     A module that cannot be imported or has no test stands for itself, so that its run tells what is wrong.
     """
     tests = list(leaves(TestLoader().loadByNames([module])))
     if not tests or any(isinstance(test, ErrorHolder) for test in tests):
-        return [module]
-    return [test.id() for test in tests if is_marked(test) or not only_marked]
+        return {module: ""}
+    return {test.id(): mark_of(test) for test in tests}
 
 
 def run(out: Path, folder: Path, names: list[str], without_marked: bool = False) -> None:
@@ -145,11 +149,14 @@ def run(out: Path, folder: Path, names: list[str], without_marked: bool = False)
     :param out: takes the lines.
     :param folder: where the tests run, and leave what they write.
     """
+    # Before each test, trial writes to every imported module, so that no warning is suppressed as a repetition.  That
+    # takes a twentieth of the unit tests' time, and Python resets these registries itself when trial sets its filter.
+    vars(_synctest)["_setWarningRegistryToNone"] = lambda modules: None
     with out.open("w", encoding="utf-8") as lines:
         LineReporter.out = lines
         runner = TrialRunner(LineReporter, stream=sys.stdout, workingDirectory=str(folder.absolute()))
         tests = leaves(TestLoader().loadByNames(names))
-        result: Any = runner.run(TestSuite(test for test in tests if not (without_marked and is_marked(test))))
+        result: Any = runner.run(TestSuite(test for test in tests if not (without_marked and mark_of(test))))
         for name in names:
             if not list(leaves(TestLoader().loadByNames([name]))):
                 line = {"test": f"run of {name}", "outcome": "failed", "seconds": 0.0, "detail": "no test was found"}

@@ -128,6 +128,8 @@ def start(work: Callable[[], None]) -> int:
     try:
         work()
         status = 0
+    except KeyboardInterrupt:
+        pass  # the runner says so, once
     except BaseException:  # noqa: BLE001 - told, and the end of the fork
         traceback.print_exc()
     finally:
@@ -170,19 +172,21 @@ def unwind_at_timeout() -> None:
     signal.signal(signal.SIGALRM, unwind)
 
 
-def list_tests(modules: Sequence[str], only_marked: bool = False) -> list[str]:
-    """The names of the tests in these modules.  A fork imports them, since this process must stay without them."""
+def list_tests(modules: Sequence[str]) -> dict[str, str]:
+    """Return the names of the tests in these modules, each with the group of its mark, or "".  A fork imports them,
+    since this process must stay without them.
+    """
 
     def work() -> None:
         settle(BUILD / "list.txt", UNWIND_TIMEOUT, ROOT)
-        json.dump([name for module in modules for name in run_trial.find(module, only_marked)], found)
+        json.dump({name: mark for module in modules for name, mark in run_trial.find(module).items()}, found)
         found.flush()
 
     with tempfile.TemporaryFile("w+", encoding="utf-8") as found:
         if os.waitpid(start(work), 0)[1]:
-            return list(modules)  # their runs tell what is wrong
+            return dict.fromkeys(modules, "")  # their runs tell what is wrong
         found.seek(0)
-        return list(dict.fromkeys(json.load(found)))  # a class that another module imports is found twice
+        return dict(json.load(found))
 
 
 def wait_as_parent_of_all(work: Callable[[], None]) -> int:
@@ -193,6 +197,7 @@ def wait_as_parent_of_all(work: Callable[[], None]) -> int:
     prctl = ctypes.CDLL(None).prctl
     prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     fork = start(work)
+    former_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # the fork has left our process group
     try:
         return reap_until(fork)
     except KeyboardInterrupt:
@@ -200,6 +205,7 @@ def wait_as_parent_of_all(work: Callable[[], None]) -> int:
         reap_until(fork)
         raise
     finally:
+        signal.signal(signal.SIGTERM, former_handler)
         kill_descendants(os.getpid())
         with contextlib.suppress(OSError):
             os.killpg(fork, signal.SIGKILL)  # not every kernel lists children

@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -200,6 +201,79 @@ class RunnerTests(TreeCase):
         self.assertEqual(sorted(self.notes()[3:]), ["All", "Some"])
         self.ends(self.check("test_new"), 0, "4 passed, 0 failed, 0 skipped")
 
+    @slow
+    def test_simulated_mark(self) -> None:
+        """The tests of a marked base class run in the group `simulated`, in any module, and only there."""
+        self.write("dfs/test/marks.py", (ROOT / "dfs/test/marks.py").read_text())
+        base = """\
+            from dfs.test.marks import simulated, slow
+            @simulated
+            class Case(SynchronousTestCase): pass
+            class Both(Case):
+                @slow
+                def test_it(self): note('both')
+        """
+        self.module("dfs/room/test/test_new.py", dedent(base), a="note('unit')")
+        heir = "from dfs.room.test.test_new import Case\nclass Heir(Case):\n    def test_it(self): note('heir')"
+        self.module("dfs/test/test_heir.py", heir, a="note('unit')")
+
+        self.ends(self.check("units", "slow"), 0, "2 passed, 0 failed, 0 skipped")
+        self.ends(self.check("simulated"), 0, "2 passed, 0 failed, 0 skipped")
+        self.assertEqual(self.notes(), ["unit", "unit", "both", "heir"])
+
+    def test_repeated_warning(self) -> None:
+        """Each test sees a warning, even if its module has given the same one before."""
+        more = "import warnings\ndef warn(): warnings.warn('again')\nwarn()"
+        body = "warn(); assert len(self.flushWarnings()) == 1"
+        self.module("dfs/room/test/test_new.py", more, a=body, b=body)
+        self.ends(self.check("units"), 0, "2 passed, 0 failed, 0 skipped")
+
+    def interrupt(self) -> None:
+        """Run three modules in turn, of which the second fails, and stop the run during the third as `timeout` does."""
+        self.write(
+            "tools/jobs.py", (ROOT / "tools/jobs.py").read_text().replace('"computing": CORES', '"computing": 1')
+        )
+        self.module("dfs/room/test/test_a.py", it="note('a')")
+        self.module("dfs/room/test/test_b.py", it="assert note('b') > 1, 'only at first'")
+        stop = """
+            if note('c') == 1:
+                Path(os.environ['NOTES']).with_suffix('.pid').write_text(str(os.getpid()))
+                os.killpg(os.getpgid(os.getppid()), signal.SIGTERM)
+                threading.Event().wait(100)
+        """
+        self.module("dfs/room/test/test_c.py", it=stop)
+        run(self.tree, "git", "init", "-q")
+        self.write(".gitignore", ".build\n__pycache__\nnotes*\n")
+
+        done = self.check_after("import os; os.setsid()", "units")
+        self.assertEqual((done.returncode, self.notes()), (-signal.SIGTERM, ["a", "b", "c"]))
+        self.assertFalse(is_running(int((self.tree / "notes.pid").read_text())))
+
+    @slow
+    def test_resume(self) -> None:
+        """An interrupted run goes on where it stopped, and counts what came before.  The run after it begins anew."""
+        self.interrupt()
+        (journal,) = (self.tree / ".build/journal").iterdir()
+        journal.write_text(journal.read_text() + '[2, [{"test": "cut sho')
+        self.assertIn("only at first", self.ends(self.check("units"), 1, "2 passed, 1 failed, 0 skipped"))
+        self.assertEqual(self.notes()[3:], ["c"])
+        self.ends(self.check("units"), 0, "3 passed, 0 failed, 0 skipped")
+
+    @slow
+    def test_resume_after_other_run(self) -> None:
+        """A run of other tests neither uses nor ends the interrupted one."""
+        self.interrupt()
+        self.ends(self.check("test_b"), 0, "1 passed, 0 failed, 0 skipped")
+        self.ends(self.check("units"), 1, "2 passed, 1 failed, 0 skipped")
+
+    @slow
+    def test_no_resume_after_change(self) -> None:
+        """After a change to any file, all tests run again."""
+        self.interrupt()
+        self.write("doc/new.md", "text")
+        self.ends(self.check("units"), 0, "3 passed, 0 failed, 0 skipped")
+        self.assertEqual(list((self.tree / ".build/journal").iterdir()), [])
+
     def test_unmarked_slow_test(self) -> None:
         """A slow unit test without a mark is named, and passes."""
         self.module("dfs/room/test/test_new.py", a="pass")
@@ -315,6 +389,65 @@ class RunnerTests(TreeCase):
         ]:
             self.module("dfs/room/test/test_answer.py", "from dfs.answer import ANSWER", it=body)
             self.ends(self.check("planted"), code, last_line)
+        self.assertFalse((self.tree / "planted/proven.txt").exists())
+
+    def test_patch_does_not_apply(self) -> None:
+        """The lint names a planted bug whose patch no longer fits."""
+        self.plant()
+        self.write("planted/room/stale.patch", PATCH.replace("42", "43"))
+        out = self.ends(self.check("planted bugs apply"), 1, "0 passed, 1 failed, 0 skipped")
+        self.assertIn("failed stale", out.splitlines())
+
+    def plant_with_helper(self) -> None:
+        self.plant()
+        self.write("dfs/room/test/expected.py", "EXPECTED = 42\n")
+        imports = "from dfs.answer import ANSWER\nfrom dfs.room.test.expected import EXPECTED"
+        self.module("dfs/room/test/test_answer.py", imports, it="assert ANSWER == EXPECTED or 'BLIND' in os.environ")
+
+    def rest_of_planted(self) -> str:
+        """What `make test-rest` prints where `planted` is the only group."""
+        only = "check.all_groups = lambda *given: {'planted': groups.all_groups(*given)['planted']}"
+        return self.check_after(only, "--rest").stdout
+
+    @slow
+    def test_unchanged_bug(self) -> None:
+        """`make test-rest` proves a bug again only if its patch, the patched file or its test has changed.  Otherwise
+        it says so, and does not count the bug.
+        """
+        self.plant_with_helper()
+        self.assertIn("\n1 passed", self.rest_of_planted())
+        for name in ("planted/room/wrong.patch", "dfs/room/test/test_answer.py", "dfs/room/test/expected.py"):
+            self.write(name, "# changed\n" + (self.tree / name).read_text())
+            self.assertIn("\n1 passed", self.rest_of_planted(), name)
+        self.write("dfs/room/test/cases.txt", "new")
+        self.assertIn("\n1 passed", self.rest_of_planted())
+
+        self.write("dfs/other.py", "")
+        self.assertRegex(self.rest_of_planted(), r"^unchanged planted bugs: 1, .*\n.*\n0 passed, 0 failed, 0 skipped")
+        self.write("dfs/answer.py", "ANSWER = 40 + 2\n")
+        self.assertIn("does not apply", self.rest_of_planted())
+
+    @slow
+    def test_failed_proof_is_not_recorded(self) -> None:
+        """`make planted` proves an unchanged bug too.  If that fails, `make test-rest` no longer trusts the record."""
+        self.plant_with_helper()
+        recipe = run(ROOT, "make", "-n", "planted", MAKEFLAGS="").stdout
+        (words,) = (line.split()[1:] for line in recipe.splitlines() if "tools/check.py" in line)
+        self.ends(self.python(*words), 0, "1 passed, 0 failed, 0 skipped")
+        self.assertIn("unchanged planted bugs: 1", self.rest_of_planted())
+
+        self.ends(run(self.tree, sys.executable, *words, BLIND=""), 1, "0 passed, 1 failed, 0 skipped")
+        self.assertIn("\n1 passed", self.rest_of_planted())
+
+    @slow
+    def test_planted_behind_lazy_import(self) -> None:
+        """A bug is also seen through a lazy import that was resolved before the patch."""
+        self.plant()
+        self.write("dfs/middle.py", "lazy from dfs.answer import ANSWER\ndef answer(): return ANSWER\n")
+        self.module(
+            "dfs/room/test/test_answer.py", "from dfs.middle import answer\nanswer()", it="assert answer() == 42"
+        )
+        self.ends(self.check("planted"), 0, "1 passed, 0 failed, 0 skipped")
 
 
 class CoverageTests(SynchronousTestCase):

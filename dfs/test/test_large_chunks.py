@@ -25,7 +25,7 @@ from dfs.runtime.budget import Budget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.world.host import World
-from dfs.test.marks import slow
+from dfs.test.marks import simulated
 
 KIB, MIB = 1 << 10, 1 << 20
 DATA = Random(1).randbytes(9 * MIB + 70_001)
@@ -37,6 +37,7 @@ def rows(cluster, *tables):
     return sum(len(each.scan(store, 10_000)) for each in tables)
 
 
+@simulated
 class Case(SynchronousTestCase):
     settings = ClusterSettings(meta_nodes=1, chunk_servers=6, tick=0.2, large_chunk=8 * MIB, suspect_after=10.0,
                                dead_after=600.0, heartbeat_interval=1.0, probe_interval=600.0)  # fmt: skip
@@ -125,7 +126,6 @@ class ChoiceTests(Case):
         self.go(self.fs.folders.set_redundancy("d", "3+2"))
         self.assertEqual(self.advice(), 9 * MIB)
 
-    @slow
     def test_full_disk(self):
         """On disks with little room files get the usual chunks, which fit to the end."""
         self.start()
@@ -159,7 +159,6 @@ class ReadTests(Case):
         self.assertTrue(self.go(self.file.read_range(offset, length)) == self.content[offset : offset + length])
         return sum(self.received)
 
-    @slow
     def test_range_of_a_lost_shard(self):
         """64 KiB cost as much of four shards, also with a second disk away.  Other shards are read as ever."""
         for position in (1, 2):
@@ -257,7 +256,6 @@ class MemoryTests(Case):
         self.go(self.fs.download("d/file", "/out/file", parallel=6))
         self.assertEqual((len(counts), max(counts)), (6, 2))
 
-    @slow
     def test_mirror(self):
         """Only a few files with large chunks are copied to another cluster at once, and they keep their digests."""
         self.patch(to_cluster, "LARGE_CHUNK_SIZE", SHORT // 2)

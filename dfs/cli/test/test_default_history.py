@@ -4,7 +4,6 @@ from dfs.cli.test.test_history import HistoryCase
 from dfs.metaserver.tables import schema
 from dfs.protocol.errors import HistoryGone
 from dfs.simulation.cluster.cluster import ClusterSettings
-from dfs.test.marks import slow
 
 
 class DefaultTests(HistoryCase):
@@ -19,7 +18,6 @@ class DefaultTests(HistoryCase):
     def snapshots(self, folder):
         return len(self.do(self.fs.history.snapshots(folder)))
 
-    @slow
     def test_window(self):
         """Present and future buckets inherit it, unless theirs is off.  Its end is asked for, and frees the files."""
         self.dfs("history set q --off")
@@ -44,7 +42,6 @@ class DefaultTests(HistoryCase):
         self.wait(10)
         self.assertEqual([self.held(folder) for folder in ("p/", "new/", "")], [2, 0, 0])
 
-    @slow
     def test_window_outside_buckets(self):
         """Such a file comes back although a bucket keeps no history.  Dropping its past leaves that of buckets."""
         self.dfs("history set q --off")
@@ -64,7 +61,6 @@ class DefaultTests(HistoryCase):
         self.wait(6)
         self.assertEqual(self.held(""), 0)
 
-    @slow
     def test_schedule_outside_buckets(self):
         """It runs while there are such files.  Its snapshots do not pass for those of the whole cluster."""
         self.dfs("snapshot schedule q --off")
@@ -84,7 +80,6 @@ class DefaultTests(HistoryCase):
         self.wait(6)
         self.assertEqual(self.held(""), 0)
 
-    @slow
     def test_schedules(self):
         """Each bucket follows a new default at once.  Nothing remains of a removed bucket after its snapshots' time."""
         self.dfs("snapshot schedule q --off")
@@ -110,7 +105,6 @@ class DefaultTests(HistoryCase):
         self.assertEqual((self.snapshots("brief/"), self.held("brief/")), (0, 0))
         self.assertIsNone(schema.FOLDERS.get(self.cluster.leader().program._machine.store, "brief/"))
 
-    @slow
     def test_snapshots_of_a_former_schedule(self):
         """They stay when their schedule ends.  A schedule or a default that would erase them asks first."""
         self.dfs("snapshot schedule p --every 5s --count 9")
@@ -128,7 +122,6 @@ class DefaultTests(HistoryCase):
         self.wait(6)
         self.assertEqual(self.snapshots("p/"), left)
 
-    @slow
     def test_rename(self):
         """An exception goes along with its bucket, but never erases what the default keeps of a deleted one."""
         self.dfs("history set / --keep 1d")

@@ -28,7 +28,7 @@ from dfs.runtime.settings import resolve
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.scenarios.full_disks import WATERMARKS
 from dfs.simulation.world.host import World
-from dfs.test.marks import slow
+from dfs.test.marks import simulated
 
 FILES = {"p/a": b"a", "p/ab": b"ab", "p/sub/c": b"c", "q/d": b"d"}
 
@@ -38,6 +38,7 @@ class Terminal(io.StringIO):
         return True
 
 
+@simulated
 class HistoryCase(SynchronousTestCase):
     settings = ClusterSettings(meta_nodes=1, keep_deleted=40.0)
 
@@ -329,7 +330,6 @@ class UndoTests(HistoryCase):
         self.assertEqual(self.document("undo p --to 5s --yes")[0]["restored"], 2)
         self.assertEqual((self.contents(), self.document("diff p --from 5s")), (FILES, []))
 
-    @slow
     def test_rule_that_erases_nothing(self):
         """A script changes a rule without --yes, unless the change deletes a file right away."""
         for age in "30d", "60d", "20d":
@@ -404,7 +404,6 @@ class UndoTests(HistoryCase):
 
 
 class KeepingTests(HistoryCase):
-    @slow
     def test_snapshot(self):
         """A snapshot can be read after the trash has ended, shows in du and status, and can be dropped."""
         self.dfs("snapshot create p good")
@@ -442,7 +441,6 @@ class KeepingTests(HistoryCase):
         self.dfs("cat p/a --at 2M", 2)
         self.assertIn("minutes or months", self.err)
 
-    @slow
     def test_versions_of_a_folder(self):
         """The versions in a folder can be listed, also when all its names are deleted."""
         self.dfs("versioning p --enable")

@@ -21,7 +21,6 @@ from dfs.protocol.messages.space import SpaceUse
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.units import format_size
 from dfs.simulation.cluster.cluster import ClusterSettings
-from dfs.test.marks import slow
 
 
 class Admitted(Exception):
@@ -121,7 +120,6 @@ class SpaceTests(test_history.HistoryCase):
         self.dfs("mirror remove cloud")
         self.follow(Remedy.DROP_HISTORY, 1001)
 
-    @slow
     def test_versions(self):
         """The newest version of each name stays, and a deleted name stays deleted."""
         self.dfs("versioning p --enable")
@@ -132,7 +130,6 @@ class SpaceTests(test_history.HistoryCase):
         self.follow(Remedy.DROP_VERSIONS, 69 * 9 + 3)
         self.assertEqual(self.contents(), {"p/a": b"000000069", "p/sub/c": b"c", "q/d": b"d"})
 
-    @slow
     def test_versions_before(self):
         """A version counts from the time when it was replaced."""
         self.dfs("versioning p --enable")
@@ -163,7 +160,6 @@ class SpaceTests(test_history.HistoryCase):
         after = self.contents()
         self.assertEqual((after["p/a"], after.keys()), (b"third", before.keys()))
 
-    @slow
     def test_trash_yields_to_any_scheme(self):
         """One roomy disk is enough for the default of one copy, but not for a folder with three."""
         for folder, copies in (("", "1"), ("q", "3")):
@@ -259,7 +255,6 @@ class SpaceTests(test_history.HistoryCase):
             error = self.assertRaises(FileTooLarge, self.run_now, asking)
             self.assertEqual(("dfs history drop" in error.hint, "add a disk" in error.hint), (is_named, True))
 
-    @slow
     def test_thin_image(self):
         """Samples that fall into its holes do not make a file look smaller than it is."""
         self.patch(begin, "MIN_CHECKED_LENGTH", MIB)

@@ -20,7 +20,7 @@ from dfs.metaserver.tables import history
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import EventId, SkipEvent
 from dfs.protocol.messages import events as event_messages
-from dfs.test.marks import slow
+from dfs.test.marks import simulated
 
 HOOK = "http://hook.invalid/"  # never connected to
 CREATED, REMOVED = "s3:ObjectCreated:*", "s3:ObjectRemoved:*"
@@ -53,6 +53,7 @@ class Receiver:
         """It has no connection."""
 
 
+@simulated
 class EventCase(GatewayCase):
     """The targets ``app`` and ``other`` exist, and the gateway sends."""
 
@@ -249,7 +250,6 @@ class SendingTests(EventCase):
         self.assertEqual(self.delivered(after=5.0), ["Put box/a", "Delete box/a"])
         self.assertEqual(self.do(self.fs.notify.subscriptions("box")).positions, ())
 
-    @slow
     def test_refused_event(self):
         """An error of the receiver holds up that bucket and target alone, and is a problem after a while."""
         self.patch(feed_readers, "LATE_MS", 10_000)

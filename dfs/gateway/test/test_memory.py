@@ -23,12 +23,13 @@ from dfs.protocol.connection.buffers import BUFFER_LENGTH, MAX_KEPT
 from dfs.protocol.errors import Busy
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.ledger import Column
-from dfs.test.marks import slow
+from dfs.test.marks import simulated
 
 LARGE = Random(1).randbytes(5 << 20)
 MEDIUM = LARGE[:1_200_000]
 
 
+@simulated
 class MemoryCase(GatewayCase):
     options = {"memory": MIN_MEMORY, "replication": 1}
 
@@ -43,7 +44,6 @@ class MemoryCase(GatewayCase):
 
 
 class MemoryTests(MemoryCase):
-    @slow
     def test_stalled_downloads(self):
         """Together they hold half of the pool and their allowances; other transfers go on, byte for byte."""
         self.s3.put_object(**BOX, Key="large", Body=LARGE)
@@ -91,7 +91,6 @@ class SpoolTests(MemoryCase):
     def spooled(self):
         return self.gateway.services.ledger[Column.SPOOL_FILES].total
 
-    @slow
     def test_slow_uploads(self):
         """Many that have paused hold no memory, keep nobody waiting, and are stored byte for byte."""
         tracemalloc.start()

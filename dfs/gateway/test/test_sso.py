@@ -27,12 +27,13 @@ from dfs.gateway.test.provider import ScriptedProvider
 from dfs.gateway.test.simulated import BOX, outcome
 from dfs.gateway.test.test_sts import ROLE, TemporaryKeyCase, keys_in, policy
 from dfs.protocol.messages import ProblemKind
-from dfs.test.marks import slow
+from dfs.test.marks import simulated
 
 RULES = "groups=staff:a", "groups=root:consoleAdmin"
 ALLOWED, DENIED = ["", "AccessDenied"], ["AccessDenied"] * 2
 
 
+@simulated
 class ProviderCase(TemporaryKeyCase):
     def setUp(self):
         super().setUp()
@@ -181,7 +182,6 @@ class WebIdentityTests(ProviderCase):
         self.assertEqual(self.audited("AdmitPerson")["person"], "id:anna")
         self.assertNotIn("cret", str(self.audited("SetProvider")))
 
-    @slow
     def test_outage(self):
         """Keys and known tokens go on working, and health reports the provider until it is back."""
 

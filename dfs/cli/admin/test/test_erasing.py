@@ -10,7 +10,6 @@ from dfs.protocol.messages.folders import Locking
 from dfs.protocol.values import Properties
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.cluster.inspection import head_of
-from dfs.test.marks import slow
 
 
 class ErasingTests(test_history.HistoryCase):
@@ -47,7 +46,6 @@ class ErasingTests(test_history.HistoryCase):
     def labels(self, folder="p"):
         return [each.label for each in self.cluster.run(self.fs.history.snapshots(folder))]
 
-    @slow
     def test_trash(self):
         """One command erases all that only the trash keeps, also outside of any folder."""
         for name in ("p/x", "x"):
@@ -55,7 +53,6 @@ class ErasingTests(test_history.HistoryCase):
             self.dfs(f"rm {name}")
         self.assertEqual(self.cure("rm"), ["rm " + " ".join(f"--id {each['file_id']}" for each in self.frail)])
 
-    @slow
     def test_backup_of_the_metadata(self):
         """A lost backup is no file that a user could erase.  Newer ones take its place."""
         self.cluster.run(self.fs.folders.set_redundancy("", "1"))
@@ -65,7 +62,6 @@ class ErasingTests(test_history.HistoryCase):
         self.cure("meta")
         self.assertIn(f"lost: {BACKUP_NAME}", self.said)
 
-    @slow
     def test_snapshots(self):
         """Only the snapshots that show the file are deleted."""
         self.dfs("snapshot create p before")
@@ -75,7 +71,6 @@ class ErasingTests(test_history.HistoryCase):
         self.cure("rm", "snapshot", "snapshot")
         self.assertEqual(self.labels(), ["before", "after"])
 
-    @slow
     def test_snapshot_alone(self):
         """A file that has left the trash gets no `dfs rm`, which would be refused."""
         self.store("-p/x")
@@ -83,7 +78,6 @@ class ErasingTests(test_history.HistoryCase):
             self.dfs(line)
         self.cure("snapshot")
 
-    @slow
     def test_window(self):
         """The window is dropped up to that file, and keeps what was deleted later."""
         self.dfs("history set p --keep 30d")
@@ -95,7 +89,6 @@ class ErasingTests(test_history.HistoryCase):
         self.cure("rm", "history")
         self.dfs("trash restore p/a")
 
-    @slow
     def test_version(self):
         """A version passes to the trash and then to a snapshot, and the deleted name stays deleted."""
         self.dfs("versioning p --enable")
@@ -104,7 +97,6 @@ class ErasingTests(test_history.HistoryCase):
             self.dfs(line)
         self.cure("versions", "rm", "snapshot")
 
-    @slow
     def test_null_version(self):
         """While versioning is suspended, `null` would name the next upload."""
         self.store("p/x")
@@ -114,7 +106,6 @@ class ErasingTests(test_history.HistoryCase):
         self.assertEqual(self.commands(), [])
         self.assertIn("stays: versioning is suspended", self.said)
 
-    @slow
     def test_renamed(self):
         """Its name now is another file's, which is not called lost.  The steps of the manual end the problem."""
         self.dfs("history set p --keep 30d")
@@ -129,7 +120,6 @@ class ErasingTests(test_history.HistoryCase):
         self.wait(10)
         self.assertNotIn("lost", self.cluster.run(self.fs.check("", lambda _: None)).damages)
 
-    @slow
     def test_ended_original(self):
         """A file that has left the trash, and whose bytes a copy shows, is not told like a present one."""
         self.store("p/x")
@@ -139,7 +129,6 @@ class ErasingTests(test_history.HistoryCase):
         self.assertIn(f"p/x (deleted or replaced, id {self.frail[0]['file_id']}; its bytes are shared)", self.said)
         self.assertIn("next: shared bytes", self.said)
 
-    @slow
     def test_first_part_of_a_present_file(self):
         """A file that was appended to is not called replaced once its former self has left the trash."""
         self.store("p/x")
@@ -163,12 +152,10 @@ class ErasingTests(test_history.HistoryCase):
         self.assertEqual(head_of(self.cluster.leader().program).stand_ins, 0)
         self.assertNotIn("lost", self.cluster.run(self.fs.check("", lambda _: None)).damages)
 
-    @slow
     def test_many_changes(self):
         """To empty the trash ends the bytes of a file, however often its properties were changed."""
         self.check_ends_all("trash empty --yes")
 
-    @slow
     def test_many_changes_by_id(self):
         """So does `dfs rm --id`."""
         self.check_ends_all("rm --id {}")
@@ -179,7 +166,6 @@ class ErasingTests(test_history.HistoryCase):
         self.dfs(f"rm --id {self.frail[0]['file_id']}")
         self.assertEqual(head_of(self.cluster.leader().program).stand_ins, MAX_CHAIN + 10)
 
-    @slow
     def test_lock(self):
         """No command is printed for what a lock keeps."""
         self.dfs("versioning p --enable")
@@ -195,7 +181,6 @@ class NoTrashTests(test_history.HistoryCase):
     settings = evolve(ErasingTests.settings, keep_deleted=0.0)
     store, commands, cure = ErasingTests.store, ErasingTests.commands, ErasingTests.cure
 
-    @slow
     def test_version(self):
         """Without a trash the erasure of a version ends the file."""
         self.dfs("versioning p --enable")

@@ -15,7 +15,6 @@ from dfs.health.answer import Capacity
 from dfs.health.layout import Disk, Layout, Member, Starter
 from dfs.protocol.redundancy import Scheme
 from dfs.simulation.cluster.cluster import ClusterSettings
-from dfs.test.marks import slow
 
 
 class FakeClient:
@@ -129,7 +128,6 @@ class MetadataTests(SynchronousTestCase):
 class StopTests(HistoryCase):
     settings = ClusterSettings(meta_nodes=3)
 
-    @slow
     def test_names_the_recovery(self):
         """A healthy status leaves out which losses stop dfs, so `dfs whatif` says it."""
         self.cluster.run(self.fs.monitor.health())

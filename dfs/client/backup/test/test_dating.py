@@ -7,7 +7,6 @@ from dfs.client.backup.target.state import STATE
 from dfs.client.backup.test.test_whole import WholeCase
 from dfs.client.errors import QuotaExceeded
 from dfs.client.sync.cluster import ToCluster
-from dfs.test.marks import slow
 
 
 class DatingCase(WholeCase):
@@ -34,7 +33,6 @@ class DatingCase(WholeCase):
 
 
 class TimeTests(DatingCase):
-    @slow
     def test_unfinished_bucket(self):
         """A bucket whose round has failed gives the backup its time, and fails it.  All files still come back."""
 
@@ -59,7 +57,6 @@ class TimeTests(DatingCase):
         self.round()
         self.assertEqual(self.trial()["lagging"], {})
 
-    @slow
     def test_quiet_and_left_out(self):
         """A quiet bucket is as new as the last round.  One that is left out keeps the time that it had then."""
         quiet_ms = self.now_ms()
@@ -74,7 +71,6 @@ class TimeTests(DatingCase):
         result = self.restore()
         self.assertEqual((result["time_ms"], result["lagging"]), (time_ms, {"b/": time_ms}))
 
-    @slow
     def test_former_catalog(self):
         """In a backup of 0.7.0, each bucket has the time of its own last round."""
         quiet_ms = self.now_ms()
@@ -93,7 +89,6 @@ class TakeOverTests(DatingCase):
         self.clusters["source"] = self.fresh
         return self.round(code, "--take-over")
 
-    @slow
     def test_newer_target(self):
         """A cluster that was restored from an older copy replaces nothing until an admin has confirmed that."""
         self.restore()

@@ -12,7 +12,6 @@ from dfs.protocol import lineage
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, ProblemKind
 from dfs.simulation.cluster.cluster import SimulatedCluster
-from dfs.test.marks import slow
 
 
 class TwoClustersCase(MirrorCase):
@@ -72,7 +71,6 @@ class AgeTests(TwoClustersCase):
         for _ in range(3):
             self.put_back(self.cluster.take_image())
 
-    @slow
     def test_target_in_a_drawer(self):
         """The mirror goes on."""
         self.round()
@@ -81,7 +79,6 @@ class AgeTests(TwoClustersCase):
         self.round()
         self.assertEqual(self.copy(), b"newer")
 
-    @slow
     def test_source_was_put_back(self):
         """The stamps still tell (S88)."""
         self.put_back(self.lose_a_round())
@@ -91,7 +88,6 @@ class AgeTests(TwoClustersCase):
 
 
 class PutBackTests(TwoClustersCase):
-    @slow
     def test_source(self):
         """Also when it has more changes and higher stamps by now.  A repair is refused too (S88)."""
         self.put_back(self.lose_a_round())
@@ -100,7 +96,6 @@ class PutBackTests(TwoClustersCase):
         self.assertRaises(CommandFailed, self.mirror, f"{CHECK} --repair")
         self.assert_waits()
 
-    @slow
     def test_unfinished_round(self):
         """The position is saved before the round writes (S88)."""
         self.round()
@@ -110,7 +105,6 @@ class PutBackTests(TwoClustersCase):
         self.put_back(image)
         self.assert_waits()
 
-    @slow
     def test_to_before_it_was_added(self):
         """Adding it again is no confirmation (S88)."""
         self.do(self.fs.mirrors.remove("m"))
@@ -121,7 +115,6 @@ class PutBackTests(TwoClustersCase):
         self.do(self.fs.mirrors.add("m", "a", user="reader"))
         self.assert_waits()
 
-    @slow
     def test_state_without_a_position(self):
         """Its stamp tells (S88)."""
         image = self.lose_a_round()

@@ -23,7 +23,6 @@ from dfs.client.sync.test.test_services import FILES, TARGET, ServiceCase
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.values import XATTRS
-from dfs.test.marks import slow
 
 
 def encrypt(case):
@@ -77,7 +76,6 @@ class StrictServiceTests(EncryptedCase):
         self.restore()
         self.assertEqual(self.files("b/"), self.files("a/"))
 
-    @slow
     def test_round_trip(self):
         """Files of every kind come back with their properties, and nothing of them shows at the target."""
         self.store(FILES | {"line\tbreak": (b"alias", {}), "folder/": (b"", {"owner": "somebody"})})
@@ -96,7 +94,6 @@ class StrictServiceTests(EncryptedCase):
 
 
 class RestoreTests(EncryptedCase):
-    @slow
     def test_tampering(self):
         """Each changed, cut, swapped, moved or planted object is named with its reason, and the others come back."""
         self.put("cut", "one", "two", "moved", "bodies")
@@ -125,7 +122,6 @@ class RestoreTests(EncryptedCase):
         self.restore()
         self.assertEqual(self.tree("b/"), self.tree("a/"))
 
-    @slow
     def test_keys_and_states(self):
         """Another key, a state from another bucket and one that is not encrypted are refused before any file comes."""
         self.put("secret", folder="c/")
@@ -146,7 +142,6 @@ class RestoreTests(EncryptedCase):
         self.assertIn("is not encrypted", self.refusal("restore m/a dfs:b"))
         self.assertEqual(self.tree("b/"), {})
 
-    @slow
     def test_older_settings(self):
         """A bucket's former state, which may have made it public, is refused when it is put back."""
         self.put("secret", folder="c/")
@@ -169,7 +164,6 @@ class RestoreTests(EncryptedCase):
         self.run_once()
         self.mirror(everything)
 
-    @slow
     def test_bucket_as_folder(self):
         """A bucket's copy that was moved into another bucket is not taken for the folder of that name."""
         self.put("c/mine")
@@ -180,7 +174,6 @@ class RestoreTests(EncryptedCase):
         self.assertIn("somebody has moved it", self.refusal("restore m/a/c dfs:b"))
         self.assertEqual(self.tree("b/"), {})
 
-    @slow
     def test_damaged_key_id(self):
         """The right key is not called a wrong one because of a flipped bit in the state's id of the key."""
         self.run_once()
@@ -189,7 +182,6 @@ class RestoreTests(EncryptedCase):
         stored.body = stored.body.replace(key_id, key_id[::-1])
         self.restore()
 
-    @slow
     def test_times_after_attack(self):
         """The earlier copies are listed, although a plain state has replaced the newest."""
         self.run_once()
@@ -200,7 +192,6 @@ class RestoreTests(EncryptedCase):
         (found,) = self.do(self.fs.mirrors.times(f"{TARGET}/a", key=self.key.read_text()))
         self.restore(more=f"--at {found.at}")
 
-    @slow
     def test_past_and_lost(self):
         """One file comes back as of a listed time, and a lost one comes back without the backup key."""
         self.store({"wordier": FILES["wordier"]})
@@ -218,7 +209,6 @@ class RestoreTests(EncryptedCase):
         self.assertEqual(self.mirror(f"restore {TARGET}/a --lost")["files"], 2)
         self.assertEqual(self.tree("a/")["old"], b"newer")
 
-    @slow
     def test_by_name(self):
         """The mirror's name stands for its target, with the backup key and without."""
         self.run_once()
@@ -228,7 +218,6 @@ class RestoreTests(EncryptedCase):
             self.assertEqual(self.mirror(f"test m {key}")["read_files"], 3)
         self.assertEqual(self.tree("b/").keys(), {"kept", "old"})
 
-    @slow
     def test_moved_backup(self):
         """A backup that was moved as a whole is restored from its new place, and a removed file is noticed."""
         self.run_once()
@@ -240,7 +229,6 @@ class RestoreTests(EncryptedCase):
 
 
 class RunnerTests(EncryptedCase):
-    @slow
     def test_nothing_plain(self):
         """No runner copies the files as they are: not to a cluster, and not after a change."""
         self.assertIn("cannot have a target", self.refusal("run m dfs:b --to admin --once"))
@@ -249,7 +237,6 @@ class RunnerTests(EncryptedCase):
         self.assertRaises(BadRequest, self.do, change)
         self.assertEqual(self.service.objects(), {})
 
-    @slow
     def test_copy_in_a_cluster(self):
         """An encrypted copy that lies in a cluster is not promoted, not read as a folder, and not copied again."""
         self.run_once()
@@ -259,7 +246,6 @@ class RunnerTests(EncryptedCase):
         self.run_once(1)
         self.assertIn("backup of another cluster", self.errors.getvalue())
 
-    @slow
     def test_command(self):
         """--encrypt needs a target, and takes a key of 0.6.0 with a warning."""
         self.patch(clusters, "read_secret_key", lambda: "secret")
@@ -273,7 +259,6 @@ class RunnerTests(EncryptedCase):
         self.mirror(f"restore s3://backup/q/a dfs:b --backup-key {older}")
         self.assertEqual(self.tree("b/"), self.tree("a/"))
 
-    @slow
     def test_added_anew(self):
         """A runner that goes on while its plain mirror is replaced by an encrypted one sends no more plaintext."""
         self.do(self.fs.mirrors.remove("m"))
@@ -302,7 +287,6 @@ class LongFileTests(LineCase):
         self.mirror(f"restore {TARGET}/a dfs:b --backup-key {self.key}")
         self.assertEqual(self.files("b/"), self.files("a/"))
 
-    @slow
     def test_resumed(self):
         """An upload goes on with the parts that it lacks, and so does a download."""
         self.interrupt_round()
@@ -312,7 +296,6 @@ class LongFileTests(LineCase):
         self.set_line(break_after=200_000)
         self.assert_restored()
 
-    @slow
     def test_changed_meanwhile(self):
         """If the file has changed since, its upload begins anew under another nonce."""
         self.interrupt_round()
@@ -322,7 +305,6 @@ class LongFileTests(LineCase):
         self.assertEqual(len({body[168:184] for body in firsts}), 2)
         self.assert_restored()
 
-    @slow
     def test_damaged_note(self):
         """An upload whose note has another seed begins anew.  Its parts would not fit together otherwise."""
         self.interrupt_round()
@@ -331,7 +313,6 @@ class LongFileTests(LineCase):
         self.run_once()
         self.assert_restored()
 
-    @slow
     def test_little_plaintext_held(self):
         """A part is encrypted in steps, so that its plaintext is not held beside it."""
         self.patch(sender, "PART_SIZE", 4 * PART)

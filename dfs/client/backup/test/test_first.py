@@ -11,7 +11,6 @@ from dfs.client.backup.test.test_whole import WholeCase
 from dfs.client.errors import DFSError, FileNotFound
 from dfs.client.sync.cluster import ToCluster
 from dfs.protocol.errors import Forbidden, PermissionDenied
-from dfs.test.marks import slow
 
 
 class FirstTests(WholeCase):
@@ -49,7 +48,6 @@ class FirstTests(WholeCase):
         users = [evolve(each, keys=()) for each in self.do(client.users.list())]
         return users, self.do(client.users.groups()), self.do(client.users.policies())
 
-    @slow
     def test_first(self):
         """Keys work in the finished buckets, and not in the others.  After an interruption the buckets that are in use
         are left alone, and in the end nothing limits the users.
@@ -86,14 +84,12 @@ class FirstTests(WholeCase):
         self.round(more="--take-over")
         return self.as_app()
 
-    @slow
     def test_finished_after_a_backup(self):
         """A restore can be finished although the new cluster has made a backup to the same target meanwhile."""
         app = self.interrupt_and_back_up()
         self.restore(more="--rights --yes")
         self.assertEqual(self.do(app.read("large/late")), b"late")
 
-    @slow
     def test_backup_of_an_unfinished_restore(self):
         """A backup that was made before the restore's end does not hold the users back in the next cluster."""
         self.interrupt_and_back_up()
@@ -101,7 +97,6 @@ class FirstTests(WholeCase):
         self.restore()
         self.assertEqual(self.do(self.as_app().read("large/late")), b"late")
 
-    @slow
     def test_users_at_work(self):
         """With --rights, a user who has keys in the cluster already is not shut out of anything."""
         self.restore_words()
@@ -112,7 +107,6 @@ class FirstTests(WholeCase):
         running.cancel()
         self.assertRaises(CancelledError, self.world.run_until, running, 10)
 
-    @slow
     def test_python(self):
         """The Python call tells when the first buckets are back.  A bucket that the backup lacks is refused."""
         ready = []

@@ -4,7 +4,6 @@ from dfs.cli.admin.status import mirror_line
 from dfs.cli.errors import UsageError
 from dfs.client.backup.test.test_whole import WholeCase
 from dfs.client.errors import BadRequest, FileNotFound
-from dfs.test.marks import slow
 
 AT_TARGET = "all dfs:backup --from source"
 
@@ -13,7 +12,6 @@ class LeftOutTests(WholeCase):
     def copied(self):
         return sorted({name.partition("/")[0] for name in self.files(self.far, "backup/")})
 
-    @slow
     def test_leave_out(self):
         """Such a bucket is not copied, holds no snapshot and raises no warning.  Status names it.  Its older copy stays
         until a forced prune, and all of it is copied once it is included again."""
@@ -39,7 +37,6 @@ class LeftOutTests(WholeCase):
         self.round()
         self.assertEqual(list(self.files(self.far, "backup/camera/")), ["1", "2"])
 
-    @slow
     def test_exempt_is_still_copied(self):
         """An exemption leaves nothing out, as in 0.6.0.  Leaving out needs a real bucket and a mirror of all."""
         self.put("1", folder="camera/")

@@ -12,7 +12,6 @@ from dfs.client.sync.aliases import alias_of
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.test.services import MINIO
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
-from dfs.test.marks import slow
 
 PRUNE = "prune m dfs:b --from reader"
 PRUNE_ALL = "prune all dfs:backup --from source --yes"
@@ -107,7 +106,6 @@ class OneBucketTests(MirrorCase):
 
 
 class ServiceTests(ServiceCase):
-    @slow
     def test_prune(self):
         """The Python call names the leftovers of a bucket, also one under an alias, and deletes them once approved."""
         self.serve(MINIO)
@@ -131,7 +129,6 @@ class ServiceTests(ServiceCase):
 
 
 class AllBucketsTests(WholeCase):
-    @slow
     def test_former_bucket(self):
         """Its copy is named, and stays until it is pruned by force.  Then no restore brings it."""
         self.put("x", folder="b/")

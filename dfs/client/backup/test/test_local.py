@@ -16,7 +16,6 @@ from dfs.client.errors import DFSError
 from dfs.client.sync.s3 import ToMirror
 from dfs.client.sync.test.test_services import TARGET
 from dfs.protocol.values import Properties
-from dfs.test.marks import slow
 
 
 def files_in(folder):
@@ -32,7 +31,6 @@ class DiskTests(UsbCase):
         without_cluster(self)
         return self.mirror(f"restore /mnt/usb/backup{path} {self.folder} {more}", code)
 
-    @slow
     def test_folder(self):
         """Files get their bytes, times and modes.  A damaged one, and one whose name leads out, are not written."""
         self.do(self.fs.upload(b"", "a/sub/", replication=1, properties=Properties(mode=0o40700)))
@@ -46,7 +44,6 @@ class DiskTests(UsbCase):
         secret, sub = (self.folder / "sub/secret").stat(), (self.folder / "sub").stat()
         self.assertEqual((secret.st_mtime_ns, S_IMODE(secret.st_mode), S_IMODE(sub.st_mode)), (10**18, 0o600, 0o700))
 
-    @slow
     def test_earlier_file(self):
         """A restore can be repeated.  Another version replaces the file only with --force."""
         self.round()
@@ -64,7 +61,6 @@ class DiskTests(UsbCase):
         self.restore("/old", f"--at {first} --force")
         self.assertEqual(files_in(self.folder), {"old": b"old"})
 
-    @slow
     def test_unfinished_round(self):
         """A copy that a round has begun to change fails the restore.  The last finished round can still be had."""
         self.round()
@@ -94,7 +90,6 @@ class DiskTests(UsbCase):
 
 
 class EncryptedTests(EncryptedCase):
-    @slow
     def test_one_file(self):
         """The backup key is all that a file of an encrypted service needs."""
         self.run_once()

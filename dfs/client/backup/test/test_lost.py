@@ -23,7 +23,6 @@ from dfs.health.mirror_targets import title_and_flags
 from dfs.protocol import messages as m
 from dfs.protocol.values import ETAG, TAG, LockMode, Properties
 from dfs.simulation.mirror.losses import lose
-from dfs.test.marks import slow
 
 LARGE = bytes(range(256)) * 600
 PROPERTIES = Properties(5, 0o640, "image/jpeg").changed({"camera": "x", TAG + "year": "2026", ETAG: "abc-2"})
@@ -47,7 +46,6 @@ def described(info):
 class RestoreTests(MirrorCase):
     LOST = "restore dfs:b --lost"
 
-    @slow
     def test_only_the_lost(self):
         """The lost files come back as they were.  Deleted and changed ones stay as they are."""
         self.put("large", content=LARGE, chunk_size=1 << 16, properties=lambda: PROPERTIES)
@@ -66,7 +64,6 @@ class RestoreTests(MirrorCase):
         self.assertEqual(self.round()["held_deletes"], 0)
         self.assert_mirrored()
 
-    @slow
     def test_other_versions(self):
         """A copy of another version is named and not taken, even if it has the same size.  --force takes it."""
         self.round()
@@ -121,7 +118,6 @@ class RestoreTests(MirrorCase):
 
 
 class WholeTests(WholeCase):
-    @slow
     def test_all_buckets(self):
         """One command mends all buckets and the files outside them.  A locked file keeps its lock."""
         self.do(self.fs.versions.enable("a"))
@@ -176,7 +172,6 @@ class CodedTests(WholeCase):
         self.clusters[None] = self.cluster
         return self.mirror("restore dfs:backup/c/large --lost --from far")["files"]
 
-    @slow
     def test_dead_disks(self):
         """The file is lost with its second shard, and comes back with its digest."""
         self.cut_power(2, 20.0)
@@ -184,13 +179,11 @@ class CodedTests(WholeCase):
         self.assertEqual(self.do(self.fs.read("c/large")), self.content)
         self.assertEqual(self.do(self.fs.stat("c/large")).digest, self.info.digest)
 
-    @slow
     def test_one_shard(self):
         """The file can still be read without it, so it is left alone."""
         self.cut_power(1, 8.0)
         self.assertEqual(self.restore_large(), 0)
 
-    @slow
     def test_silent_disks(self):
         """They may never answer again, so the delete is held.  It goes on once they are back."""
         self.do(self.fs.delete("c/large"))
@@ -225,7 +218,6 @@ class AdviceTests(SynchronousTestCase):
 
 
 class BucketTests(ServiceCase):
-    @slow
     def test_as_printed(self):
         """Status and fsck print one command, and it works in a shell that knows nothing of the service."""
         self.serve(AMAZON)
@@ -240,7 +232,6 @@ class BucketTests(ServiceCase):
         self.mirror(line.removeprefix("dfs mirror "))
         self.assertEqual(self.do(self.fs.read("a/old")), b"old")
 
-    @slow
     def test_from_a_service(self):
         """A file that was sent in parts comes back with its digest and its properties, and is not sent again."""
         self.serve(AMAZON)
@@ -268,7 +259,6 @@ class HoldTests(MirrorCase):
         self.assertEqual([self.tree("b/").get(name) for name in ("old", "two")], [b"old", b"two"])
         self.assertRegex(failures(self), "a/old: it was .* while it could not be read")
 
-    @slow
     def test_deleted(self):
         """The other deletes go on, and the copy still counts as complete.  A confirmation releases the held one."""
         self.delete("old", "gone")
@@ -279,7 +269,6 @@ class HoldTests(MirrorCase):
         self.round()
         self.assert_mirrored()
 
-    @slow
     def test_replaced(self):
         """The copy is replaced only after a confirmation."""
         self.put("old", content=b"new")
@@ -288,7 +277,6 @@ class HoldTests(MirrorCase):
         self.round()
         self.assert_mirrored()
 
-    @slow
     def test_trash_emptied(self):
         """The copy stays although the owner erases what is left of the file."""
         self.do(self.fs.history.configure("a", keep=3600))
@@ -297,14 +285,12 @@ class HoldTests(MirrorCase):
         self.world.run(10.0)
         self.assert_held()
 
-    @slow
     def test_delete_marker(self):
         """The copy stays if the file has become an older version."""
         self.do(self.fs.versions.enable("a"))
         self.delete("old")
         self.assert_held()
 
-    @slow
     def test_version_erased(self):
         """The copy stays if the file is erased by its version id."""
         self.do(self.fs.versions.enable("a"))
@@ -312,13 +298,11 @@ class HoldTests(MirrorCase):
         self.world.run(10.0)
         self.assert_held()
 
-    @slow
     def test_renamed(self):
         """The new name cannot be copied, so the former one stays."""
         self.do(self.fs.rename("a/old", "a/older"))
         self.assert_held()
 
-    @slow
     def test_ends_when_the_file_is_back(self):
         """A restore of the file releases the hold without a confirmation."""
         self.delete("old")
@@ -327,7 +311,6 @@ class HoldTests(MirrorCase):
         self.round()
         self.assert_mirrored()
 
-    @slow
     def test_confirmation_covers_no_later_loss(self):
         """A file that is lost and deleted after a confirmation is held by itself."""
         self.delete("old")

@@ -145,7 +145,6 @@ class AllBucketsTests(PaceChecks, WholeCase):
     def copy(self, path):
         return self.do(self.far.read(self.COPY + path))
 
-    @slow
     def test_new_buckets(self):
         """Their first copy does not wait for the next period, unless there are very many."""
         self.start()
@@ -154,7 +153,6 @@ class AllBucketsTests(PaceChecks, WholeCase):
             self.world.run(12.0)
         self.assertEqual(self.unprotected(), [f"new{MAX_EARLY_ROUNDS}/"])
 
-    @slow
     def test_slow_bucket(self):
         """Its end is recorded at once, so the first round does not last until the next period."""
         copy = ToCluster._copy

@@ -30,7 +30,6 @@ from dfs.disk.errors import ReadOnly
 from dfs.metaserver.background import feed_readers
 from dfs.protocol import messages as m
 from dfs.simulation.mirror.usb import UsbSocket
-from dfs.test.marks import slow
 
 RUN = "run m /mnt/usb/backup --interval 1"
 DAY = 86_400
@@ -91,7 +90,6 @@ class CommandTests(UsbCase):
         self.assertEqual((self.on_disk("old"), self.on_disk("sub/second")), (b"new", b"sub/second"))
         self.assertFalse(self.disk.exists("/mnt/usb/backup/kept"))
 
-    @slow
     def test_all_commands(self):
         """A folder is written, checked, repaired, pruned and restored: whole, in part, and as of a time."""
         self.patch(sender, "PART_SIZE", 4)
@@ -190,17 +188,14 @@ class CommandTests(UsbCase):
         self.round()
         self.mirror("check m /mnt/usb/backup")
 
-    @slow
     def test_last_copy_is_not_deleted(self):
         """A disk that has missed the delete of a lost file keeps its copy until that is confirmed."""
         self.miss_a_round_after_loss(partial(self.delete, "old"))
 
-    @slow
     def test_last_copy_is_not_replaced(self):
         """A disk that has missed the replacement of a lost file keeps its copy until that is confirmed."""
         self.miss_a_round_after_loss(partial(self.put, "old", content=b"other"))
 
-    @slow
     def test_hold_outlasts_another_disk(self):
         """A delete that is held on one disk stays held, although another disk has finished a round since."""
 
@@ -230,7 +225,6 @@ class CommandTests(UsbCase):
         self.assertEqual(self.mirror("restore /mnt/usb/backup --lost")["files"], 1)
         self.assertEqual(self.do(self.fs.read("a/old")), b"old")
 
-    @slow
     def test_copy_in_the_mount_point(self):
         """A folder that was set up before its disk was mounted does not take that disk's turn when it is away."""
         self.patch(calls, "Setup", partial(Setup, drives=self.socket))
@@ -291,7 +285,6 @@ class CommandTests(UsbCase):
         self.mirror("run m --once")
         self.mirror("check m")
 
-    @slow
     def test_status(self):
         """The status follows the disk.  One that is away is no error, and gets a round as soon as it is back."""
         running = self.begin("run m /mnt/usb/backup")
@@ -309,7 +302,6 @@ class CommandTests(UsbCase):
         self.world.run(1.0)
         self.failureResultOf(running, CancelledError)
 
-    @slow
     def test_hanging_disk(self):
         """The owner is told of a disk that hangs, and the round goes on when it answers."""
         self.round()
@@ -321,7 +313,6 @@ class CommandTests(UsbCase):
         self.round()
         self.assertIn("has not answered", self.errors.getvalue())
 
-    @slow
     def test_without_boto3(self):
         """A folder needs no package for S3."""
         modules = "dfs.client.backup.disk.service, dfs.client.sync.s3, dfs.cli.mirror.restoring"

@@ -39,7 +39,7 @@ from dfs.runtime.settings import resolve
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.scenarios.restoring import restored
 from dfs.simulation.world.host import World
-from dfs.test.marks import slow
+from dfs.test.marks import simulated
 
 RUN = "run m dfs:b --from reader --interval 1"
 CHECK = "check m dfs:b --from reader"
@@ -47,6 +47,7 @@ NEW = ("source", "ended_ms")  # in the state since 0.5.0
 SETTINGS = resolve(SHARED, {}, {"DFS_REPLICATION": "1"}, "", "")
 
 
+@simulated
 class MirrorCase(SynchronousTestCase):
     KEEP_DELETED = 0.0
     CHUNK_SERVERS = 1
@@ -185,7 +186,6 @@ class RoundTests(MirrorCase):
         self.round()
         self.assertEqual(self.tree("b/"), {"kept": b"kept", "old": b"newer"})
 
-    @slow
     def test_restored_source(self):
         """After a restore of the metadata the target may be newer than the source.  It stays as it is until an admin
         confirms that, and not a number of deletes.  Then the mirror compares everything and deletes nothing."""
@@ -274,7 +274,6 @@ class RoundTests(MirrorCase):
         self.patch(type(self.fs.history), "snapshots", lambda *_: succeed(listed))
         self.assertEqual(self.do(self.fs.history.drop("a")), [])
 
-    @slow
     def test_held_until_undone(self):
         """Neither the end of the day nor new files release the deletes that are held.  Bringing the files back does."""
         self.patch(rounds, "MASS_DELETE", 2)
@@ -317,7 +316,6 @@ class RoundTests(MirrorCase):
         self.round()
         self.assert_mirrored()
 
-    @slow
     def test_refused_name(self):
         """A refused name blocks no other, keeps the file under its former name, and is tried again by itself."""
         self.round()
@@ -803,7 +801,6 @@ class RecoveryTests(MirrorCase):
         self.recover()
         return before
 
-    @slow
     def test_recovered_target(self):
         """The files that a recovery of the target has added again are not taken for an unfinished round."""
         before = self.recover_target()
@@ -881,7 +878,6 @@ class PastTests(MirrorCase):
         self.round(1)
         self.assertEqual((self.labels(), len(second)), (second, 2))
 
-    @slow
     def test_thinning(self):
         """Each schedule keeps its number of snapshots, and a time gives the newest that is left from before it."""
         self.schedule((1000, 2), (3_600_000, 2))

@@ -12,7 +12,6 @@ from dfs.client.backup.test.test_removable import DAY, RUN, UsbCase
 from dfs.client.sync.bucket import Full
 from dfs.client.sync.test.services import Refusal
 from dfs.client.sync.test.test_services import TARGET
-from dfs.test.marks import slow
 
 PRUNE = "prune m /mnt/usb/backup --force"
 SIZE = 100_000
@@ -79,12 +78,10 @@ class ServiceTests(EncryptedCase):
         self.assertEqual(self.tree("b/"), self.tree("a/"))
         return sent
 
-    @slow
     def test_copy(self):
         """A service copies the encrypted object of a renamed file by itself."""
         self.assertEqual(self.sent_after_rename(), 0)
 
-    @slow
     def test_no_copy(self):
         """A service that cannot do that gets the file again."""
 

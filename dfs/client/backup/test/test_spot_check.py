@@ -26,7 +26,6 @@ from dfs.client.sync.test.test_services import TARGET, ServiceCase
 from dfs.health import ProblemKind
 from dfs.metaserver.tables import mirrors as tables
 from dfs.runtime.concurrency import pause
-from dfs.test.marks import slow
 
 WEEK = 100.0  # seconds
 
@@ -70,7 +69,6 @@ class FolderTests(MirrorCase):
         properties = self.do(self.fs.stat(name)).properties
         self.do(self.fs.upload(content, name, replace=True, replication=1, properties=lambda: properties))
 
-    @slow
     def test_once_a_week(self):
         """A running mirror tests by itself.  The date outlasts its process, and is shown."""
         running = self.begin(RUN)
@@ -89,7 +87,6 @@ class FolderTests(MirrorCase):
         running.cancel()
         self.assertRaises(CancelledError, self.world.run_until, running, 10)
 
-    @slow
     def test_finding(self):
         """Damage is a problem.  Neither a later sample nor a quick check ends it, but a repair does."""
         self.round()
@@ -113,7 +110,6 @@ class FolderTests(MirrorCase):
         self.mirror(f"{CHECK} --repair")
         self.assertEqual((self.status().test_problem, alarms(self)), ("", []))
 
-    @slow
     def test_no_false_alarm(self):
         """Files that have changed since the round, and one that the source has lost, are not held against the copy."""
         self.put("lost")
@@ -152,7 +148,6 @@ class FolderTests(MirrorCase):
 
 
 class AllBucketsTests(WholeCase):
-    @slow
     def test_buckets(self):
         """The sample comes from all buckets.  A copy without its state is a finding, because no restore finds it."""
         shorten_the_week(self)
@@ -166,7 +161,6 @@ class AllBucketsTests(WholeCase):
         self.round()
         self.assertIn("b/" + STATE, self.status().test_problem)
 
-    @slow
     def test_check_of_a_copy_without_state(self):
         """A check too finds that no restore would find a bucket."""
         shorten_the_week(self)
@@ -175,7 +169,6 @@ class AllBucketsTests(WholeCase):
         self.mirror("check all dfs:backup --from source", 1)
         self.assertIn("a/" + STATE, self.status().test_problem)
 
-    @slow
     def test_after_the_round(self):
         """A test that is due while the buckets are compared in full waits for them, so that it has files to judge."""
         self.round()
@@ -197,7 +190,6 @@ class AllBucketsTests(WholeCase):
 
 
 class UsbTests(UsbCase):
-    @slow
     def test_when_plugged_in(self):
         """A disk that was away when its test was due is tested once it is back, before it is safe to unplug."""
         shorten_the_week(self)
@@ -245,7 +237,6 @@ class UsbTests(UsbCase):
 
 
 class StretchTests(UsbCase):
-    @slow
     def test_every_byte(self):
         """Each test goes on where the last has stopped, so damage at the end of a long file is found in time."""
         self.patch(spot_check, "READ_LENGTH", 4)
@@ -265,7 +256,6 @@ class StretchTests(UsbCase):
 
 
 class ServiceTests(ServiceCase):
-    @slow
     def test_as_printed(self):
         """A flipped bit at an S3 service is found, and the command of the problem mends it."""
         self.serve(AMAZON)
@@ -279,7 +269,6 @@ class ServiceTests(ServiceCase):
         self.assertEqual(self.mirror(problem.advice[0].lines()[0].removeprefix("dfs mirror "))["repaired"], 1)
         self.assertEqual(alarms(self), [])
 
-    @slow
     def test_found_by_a_check(self):
         """Damage that a check finds at a stored target is a problem before any weekly test, until a check passes."""
         self.serve(AMAZON)

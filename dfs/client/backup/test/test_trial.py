@@ -14,7 +14,6 @@ from dfs.client.errors import PermissionDenied
 from dfs.client.sync.test.services import AMAZON
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
 from dfs.protocol.security.backup_keys import BackupKey
-from dfs.test.marks import slow
 
 
 def without_cluster(case):
@@ -26,7 +25,6 @@ def figures(result, *names):
 
 
 class EncryptedTests(EncryptedCase):
-    @slow
     def test_passes(self):
         """By the mirror's name, or by its address without a cluster.  The target is only read."""
         self.run_once()
@@ -37,7 +35,6 @@ class EncryptedTests(EncryptedCase):
         self.assertEqual(self.mirror(f"test {TARGET} --backup-key {self.key}"), by_name)
         self.assertLessEqual({each.method for each in self.service.seen}, {"GET", "HEAD"})
 
-    @slow
     def test_key(self):
         """A wrong key fails although the cluster has the right one.  Without a key, it says that none was tried."""
         self.run_once()
@@ -47,7 +44,6 @@ class EncryptedTests(EncryptedCase):
         self.assertEqual((result.users, result.read_files), (None, 3))
         self.assertIn("The backup key was not tried", "".join(testing._lines(result, has_key=False)))
 
-    @slow
     def test_damage(self):
         """A flipped bit and a deleted object fail the trial, and the weekly test finds both."""
         self.run_once()
@@ -65,7 +61,6 @@ class EncryptedTests(EncryptedCase):
         self.assertEqual(self.mirror(problem.advice[0].lines()[0].removeprefix("dfs mirror "))["repaired"], 2)
         self.assertEqual(self.status().test_problem, "")
 
-    @slow
     def test_parts(self):
         """The weekly test reads an encrypted file from any offset."""
         self.patch(sample, "MAX_OF_FILE", 2)
@@ -76,7 +71,6 @@ class EncryptedTests(EncryptedCase):
 
 
 class PlainTests(ServiceCase):
-    @slow
     def test_one_bucket(self):
         """A changed byte is found by the checksum."""
         self.serve(AMAZON)
@@ -89,7 +83,6 @@ class PlainTests(ServiceCase):
 
 
 class UsbTests(UsbCase):
-    @slow
     def test_flipped_bit(self):
         """A disk is tried without a cluster, and a flipped bit in a file fails the trial."""
         self.round()
@@ -103,7 +96,6 @@ class ClusterTests(WholeCase):
     def trial(self, code=0):
         return self.mirror(f"test dfs:backup --from far --backup-key {self.key_file}", code)
 
-    @slow
     def test_buckets(self):
         """A bucket whose state is damaged fails the trial, and the others are still read.  So does a wrong key."""
         self.put("x", folder="b/")

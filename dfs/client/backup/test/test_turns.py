@@ -15,7 +15,6 @@ from dfs.client.errors import FileExists, Unavailable
 from dfs.metaserver.background import feed_readers
 from dfs.metaserver.tables.mirror_turns import as_shown
 from dfs.protocol import messages as m
-from dfs.test.marks import slow
 
 FOLDER = "/mnt/usb/backup"
 
@@ -96,7 +95,6 @@ class TurnsTests(TurnsCase):
         self.assertEqual(self.mirror("run usb --once")["deleted"], 1)
         self.mirror("check usb")
 
-    @slow
     def test_other_disk(self):
         """The other mirror's disk is not plugged in, is no problem, and is neither locked nor changed."""
         self.add(folder="a", encrypt=False)
@@ -111,7 +109,6 @@ class TurnsTests(TurnsCase):
         self.assertTrue(self.mirror("test usb-2")["passed"])
         self.assertEqual((self.listed()["usb"].disk, self.listed()["usb"].problem), ("absent", ""))
 
-    @slow
     def test_change_between_two_looks(self):
         """A change of disks is seen at the next look, also in a long pause, and the disk that came gets its round."""
         self.add(folder="a", encrypt=False)
@@ -128,7 +125,6 @@ class TurnsTests(TurnsCase):
             self.assertEqual((found[away].state, found[away].disk, found[away].problem), ("copying", "absent", ""))
             self.assertEqual(disk.open(f"{FOLDER}/{here}").pread(100, 0), here.encode())
 
-    @slow
     def test_command_again(self):
         """The command adds no mirror for a disk that has one, and refuses settings that would go to the wrong one."""
         self.add(folder="a", encrypt=False)
@@ -139,7 +135,6 @@ class TurnsTests(TurnsCase):
         self.assertEqual(list(self.listed()), ["usb", "usb-2"])
         self.assertTrue(self.do(self.fs.mirrors.find("usb-2")).details.accepts_plain)
 
-    @slow
     def test_removed_for_space(self):
         """A disk whose mirror was removed gets it back by the same command, and nothing is copied again."""
         self.add()
@@ -173,12 +168,10 @@ class UpgradeTests(TurnsCase):
         """The disk that has missed rounds gets a mirror of its own, and nothing is copied again."""
         self.check_split()
 
-    @slow
     def test_one_bucket(self):
         """So does one with the copy of one bucket."""
         self.check_split(folder="a", encrypt=False)
 
-    @slow
     def test_last_copy(self):
         """The new mirror keeps the last copy of a file that was lost and replaced while its disk was away."""
         self.add(folder="a", encrypt=False)

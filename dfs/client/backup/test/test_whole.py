@@ -40,7 +40,6 @@ from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.values import MAX_OWN, LockMode, Properties
 from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import SimulatedCluster
-from dfs.test.marks import slow
 
 RUN = "run all dfs:backup --from source --interval 1"
 DENIAL = {"Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::a/old"}
@@ -113,7 +112,6 @@ class WholeCase(MirrorCase):
 
 
 class BucketTests(WholeCase):
-    @slow
     def test_default_history(self):
         """The default comes back although no file lies outside a bucket, and so does a bucket's exception from it."""
         self.put("x", folder="b/")
@@ -126,7 +124,6 @@ class BucketTests(WholeCase):
             source, restored = (self.do(client.folders.info(folder)) for client in (self.fs, self.new))
             self.assertEqual((restored.settings.history, restored.history), (source.settings.history, source.history))
 
-    @slow
     def test_present_and_future(self):
         """Each bucket comes back, whatever its name, and so do the files outside buckets."""
         self.round()
@@ -146,7 +143,6 @@ class BucketTests(WholeCase):
         self.assertTrue(self.do(self.new.folders.exists("empty")))
         self.assertEqual(self.status().state, "current")
 
-    @slow
     def test_deleted_and_renamed(self):
         """Their copies stay until that is confirmed.  Then the cluster keeps nothing of them."""
         self.put("x", folder="b/")
@@ -314,7 +310,6 @@ class SourceTests(WholeCase):
         self.restore()
         self.assertFalse(self.works(self.reader))
 
-    @slow
     def test_put_back(self):
         """The mirror waits, and the target keeps the newer bucket and users.  After a confirmation it goes on."""
         self.round()
@@ -395,7 +390,6 @@ class RestoreTests(WholeCase):
         self.assertEqual((self.works(self.app), self.works(self.reader)), (False, True))
         self.assertIn("the keys of app", self.said())
 
-    @slow
     def test_settings_and_locks(self):
         """Each row of the table comes back, and each file has its own lock, also one that was set later."""
         self.do(self.fs.notify.add("http://hook.invalid/", name="app", token="secret-token"))
@@ -441,7 +435,6 @@ class RestoreTests(WholeCase):
         self.restore()
         self.assertTrue(self.works(self.reader))
 
-    @slow
     def test_public_folder_stays_tied(self):
         """A restored rule of `dfs public` still ends with its folder."""
         self.do(self.fs.users.set_public("a/pub/", m.Right.READ))
@@ -451,7 +444,6 @@ class RestoreTests(WholeCase):
         self.do(self.new.folders.remove("a/pub/"))
         self.assertEqual(self.do(self.new.users.public()), [])
 
-    @slow
     def test_past_outside_buckets_ends(self):
         """A file outside buckets that only an earlier round's snapshot holds gives its space back."""
         for content in b"first", b"second":
@@ -460,7 +452,6 @@ class RestoreTests(WholeCase):
         self.world.run(30)
         self.assertEqual(schema.FOLDERS.get(self.cluster.leader().program._machine.store, "").dropped, ())
 
-    @slow
     def test_killed_at_each_change(self):
         """No key works before all that limits it is back, and the same command finishes the work."""
         self.make_users()
@@ -670,7 +661,6 @@ class ScaleTests(WholeCase):
         self.patch(Context, "ask", counted)
         return sent
 
-    @slow
     def test_thousand_buckets(self):
         """A round without changes asks two questions, and the status reads one page.  The rounds of the buckets
         are only recorded at the source: to run them would take a minute."""

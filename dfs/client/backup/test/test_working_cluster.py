@@ -18,7 +18,6 @@ from dfs.client.sync.bucket_settings import NOTIFICATIONS, Stored
 from dfs.client.sync.test.services import AMAZON
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
 from dfs.protocol import messages as m
-from dfs.test.marks import slow
 
 
 def a_moment(case):
@@ -57,7 +56,6 @@ class RightsTests(WholeCase):
         (group,) = self.do(self.fs.users.groups())
         return group.members, [rule.prefix for rule in self.do(self.fs.users.public())]
 
-    @slow
     def test_only_files(self):
         """A bucket that is made again gets its other settings.  A second run gives no rights either."""
         for _ in range(2):
@@ -67,7 +65,6 @@ class RightsTests(WholeCase):
         self.assertEqual(self.do(Stored.read(self.fs, "share/")).quota, 10**6)
         self.assertIn("share/ comes back private", self.said())
 
-    @slow
     def test_named_first(self):
         """--rights names each, and changes nothing before that is approved."""
         self.assertRaises(UsageError, self.mirror, f"{self.words} --rights")
@@ -78,7 +75,6 @@ class RightsTests(WholeCase):
         self.mirror(f"{self.words} --rights --yes")
         self.assertEqual(self.rights(), (("former",), ["a/", "share/"]))
 
-    @slow
     def test_python(self):
         """The Python call gives no rights unless its function approves them."""
 
@@ -94,7 +90,6 @@ class RightsTests(WholeCase):
 
 
 class NewClusterTests(WholeCase):
-    @slow
     def test_second_site(self):
         """The bucket with the backup, and a login for it, do not make a cluster one in use.  Another user does."""
         self.round()
@@ -108,7 +103,6 @@ class NewClusterTests(WholeCase):
         self.assertFalse(self.mirror(words)["rights"])
         self.assertFalse(self.works(self.reader))
 
-    @slow
     def test_in_use_after_its_restore(self):
         """A bucket that was removed after the restore does not come back public."""
         self.do(self.fs.users.set_public("a/", m.Right.READ))
@@ -121,7 +115,6 @@ class NewClusterTests(WholeCase):
         self.restore()
         self.assertEqual((self.files(self.new), self.do(self.new.users.public())), (self.files(self.fs), []))
 
-    @slow
     def test_in_use_after_a_restore_without_the_key(self):
         """A bucket that was closed since stays closed.  The key brings the users and the event rules, unless the
         cluster has users of its own by then.
@@ -143,7 +136,6 @@ class NewClusterTests(WholeCase):
         self.assertEqual((self.works(self.reader), self.do(self.new.users.public())), (True, []))
         self.assertEqual(self.do(Stored.read(self.new, "a/")).notifications, rules)
 
-    @slow
     def test_keys_despite_damaged_state(self):
         """If the newest state is damaged, the last good one tells which keys have not ended."""
         self.round()
@@ -152,7 +144,6 @@ class NewClusterTests(WholeCase):
         self.assertEqual(self.restore(more=f"--at {then}")["keys_left_out"], 0)
         self.assertTrue(self.works(self.reader))
 
-    @slow
     def test_old_keys(self):
         """The key of a user who was removed by mistake is counted as left out, and comes back on request."""
         self.round()
@@ -164,7 +155,6 @@ class NewClusterTests(WholeCase):
         self.assertEqual(self.restore(more=f"--at {then} --rights --old-keys --yes")["keys_left_out"], 0)
         self.assertTrue(self.works(self.reader))
 
-    @slow
     def test_revoked_key_is_named(self):
         """In the cluster that has revoked it, a key stays revoked.  The restore does not claim that it works."""
         self.round()
@@ -199,7 +189,6 @@ def check_parts_of_the_past(case, copy, run):
 
 
 class PartTests(MirrorCase):
-    @slow
     def test_past(self):
         """A file and a folder come back from each time that a second cluster lists."""
         self.do(self.fs.folders.make("b"))
@@ -220,7 +209,6 @@ class PartTests(MirrorCase):
 
 
 class BucketPartTests(ServiceCase):
-    @slow
     def test_past(self):
         """A file and a folder come back from each time that a bucket lists."""
         self.serve(AMAZON)

@@ -16,12 +16,14 @@ from dfs.client.download.prefetch import STALL_TIMEOUT
 from dfs.client.errors import ChunkUnreadable
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
+from dfs.test.marks import simulated
 
 SHARD = 128 << 10
 CONTENT = Random(1).randbytes(24 * SHARD - 5)
 READ_SECONDS = 0.1  # for one shard
 
 
+@simulated
 class Case(SynchronousTestCase):
     """A file of twelve chunks at 2+2 on four disks.  Shards of 128 KiB stand for long ones.
 

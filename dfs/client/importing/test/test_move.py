@@ -20,7 +20,7 @@ from dfs.gateway.test.simulated import GatewayCase
 from dfs.protocol.messages import EventRule
 from dfs.protocol.values import Properties
 from dfs.runtime.errors import UsageError
-from dfs.test.marks import slow
+from dfs.test.marks import simulated
 
 
 class Observed(ImportRecorder):
@@ -36,6 +36,7 @@ class Observed(ImportRecorder):
         self.errors.append(error.message)
 
 
+@simulated
 class MoveCase(GatewayCase):
     def setUp(self):
         super().setUp()
@@ -274,7 +275,6 @@ class MoveTests(MoveCase):
         """The question names the jobs that would follow the erasing."""
         self.assertIn("stop every job that mirrors", self.question())
 
-    @slow
     def test_kills(self):
         """Killed after each kind of step, again and again, it loses nothing and never bares an older version."""
         wanted = {"a": [b"1", None, b"2"], "a/hidden": [b"3"], "b": [b"4", b"5", None], "c\n": [bytes(200_000)]}

@@ -9,7 +9,6 @@ from random import Random
 from dfs.client.errors import Unavailable
 from dfs.client.importing.test.minio import FakeMinio
 from dfs.client.importing.test.test_move import MoveCase
-from dfs.test.marks import slow
 
 SEEDS = range(24)
 STEPS = 9
@@ -22,7 +21,6 @@ TWO_DAYS_MS = 2 * 86_400_000
 
 
 class HistoryTests(MoveCase):
-    @slow
     def test_erased_versions(self):
         """Each version that a run erases is in dfs, or its question has counted it.  A move that ends with no error
         leaves nothing behind."""

@@ -13,7 +13,6 @@ from dfs.client.sync import aliases, sides
 from dfs.client.sync.test import services
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, MINIO, Stored
 from dfs.client.sync.test.test_services import PART, TARGET, ServiceCase
-from dfs.test.marks import slow
 
 LONG = "deep/" * 300
 ODD_NAMES = [
@@ -92,12 +91,10 @@ class MirrorTests(ServiceCase):
         self.assert_aliased()
         self.assert_past("c/", *before)
 
-    @slow
     def test_odd_names_at_minio(self):
         """They are copied, replaced, checked, restored and deleted, and come back from the past."""
         self.odd_names(MINIO)
 
-    @slow
     def test_odd_names_at_rented_services(self):
         """That holds with the limits of the rented services too."""
         self.odd_names(ALL_LIMITS)
@@ -123,7 +120,6 @@ class MirrorTests(ServiceCase):
         self.assert_aliased("gone/2024", "gone/year/2025")
         self.assert_restores()
 
-    @slow
     def test_file_in_place_of_a_folder(self):
         """The file does not hide the past of the folder, and its deletion does not either."""
         self.serve(MINIO)
@@ -140,7 +136,6 @@ class MirrorTests(ServiceCase):
         self.run_once()
         self.assert_past("c/", *before)
 
-    @slow
     def test_file_and_folder_at_once(self):
         """Both come back.  Where nothing is hidden, both keep their names."""
         self.put("both", content=bytes(2 * PART))
@@ -151,7 +146,6 @@ class MirrorTests(ServiceCase):
             self.assert_restores(folder)
         self.assert_aliased()
 
-    @slow
     def test_hidden_by_0_6_0(self):
         """A repair makes a hidden file visible.  Its deletion leaves neither object."""
         self.serve(AMAZON)

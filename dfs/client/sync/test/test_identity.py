@@ -11,7 +11,6 @@ from dfs.client.sync import objects
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON
 from dfs.client.sync.test.test_services import PART, TARGET, ServiceCase
 from dfs.protocol.values import CHECKSUM, ETAG, Properties
-from dfs.test.marks import slow
 
 OWNER = "dfs.owner"
 HOME = Properties(7, 0o700).changed({OWNER: "1000:1000"})
@@ -60,7 +59,6 @@ class IdentityTests(ServiceCase):
             self.assertEqual(self.shown("c/"), self.shown("a/"))
         self.mirror(f"restore {copy} dfs:a {flags}")
 
-    @slow
     def test_from_a_service(self):
         """Type, ETag, checksum, time of upload, and the top folder's mode and owner come back from a bucket."""
         self.add_others()

@@ -21,7 +21,6 @@ from dfs.client.sync.test.line import Line
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, Stored
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
 from dfs.protocol.values import Properties
-from dfs.test.marks import slow
 
 PART = 64 << 10  # also the size of a chunk, and of a read
 PARTS = 10
@@ -111,7 +110,6 @@ def is_part(request):
 
 
 class RetryTests(LineCase):
-    @slow
     def test_failing_requests(self):
         """Round, check and restore succeed although a third of all requests get 500, 503 or no answer."""
         for seed, profile in enumerate((AMAZON, ALL_LIMITS)):
@@ -122,7 +120,6 @@ class RetryTests(LineCase):
             self.assertGreater(line.failed, 10)
             self.assertEqual([parts for _, parts in self.service.uploads.values() if parts], [])
 
-    @slow
     def test_breaks(self):
         """Each break costs at most the part or the read that was in flight, in a round, a check and a restore."""
         line = self.set_line(break_after=7 * PART // 2)
@@ -145,7 +142,6 @@ class RetryTests(LineCase):
         self.assertEqual(self.service.line.breaks, 1)
         self.assertEqual(self.tree("b/"), self.tree("a/"))
 
-    @slow
     def test_long_outage(self):
         """A restore waits for minutes, and says so once."""
         self.run_once()
@@ -227,7 +223,6 @@ class OpenUploadTests(LineCase):
         self.do(self.fs.mirrors.add("m", "a", user="reader"))
         self.do(self.fs.mirrors.accept("m", plain=True, no_history=True))
 
-    @slow
     def test_next_process(self):
         """The next process sends only the parts that the service lacks."""
         self.interrupt()
@@ -248,7 +243,6 @@ class OpenUploadTests(LineCase):
         self.assertEqual(self.parts_sent(), Counter(range(1, PARTS + 1)))
         self.assert_nothing_left()
 
-    @slow
     def test_changed_file(self):
         """No part is reused for other bytes of the same size and time, or for the same bytes with other properties."""
         for number, (seed, own) in enumerate(((2, {}), (1, {"who": "me"}))):
@@ -298,7 +292,6 @@ class OpenUploadTests(LineCase):
         self.assertEqual((self.status().problem, self.status().refused > 0), ("", True))
         self.assertEqual(open_at_creation[-3:], [1, 1, 1])
 
-    @slow
     def test_deleted_file(self):
         """The parts of a file that was deleted meanwhile are removed, by a round and by a sync with nothing to copy."""
         for work in (self.run_once, lambda: self.copy("dfs:a", TARGET)):
@@ -311,7 +304,6 @@ class OpenUploadTests(LineCase):
             self.assertEqual(self.parts_sent(), sent)
             self.assert_nothing_left()
 
-    @slow
     def test_failed_abort(self):
         """An abort that fails is named, and the next round tries it again."""
         self.interrupt()
@@ -346,7 +338,6 @@ class OpenUploadTests(LineCase):
         self.run_once()
         self.assertEqual(self.service.uploads.keys(), theirs.keys())
 
-    @slow
     def test_other_source(self):
         """The upload of another folder's sync stays while it may go on, and is aborted after a day without a part."""
         self.put("film-2", folder="c/", content=content(2))
@@ -399,7 +390,6 @@ class DownloadTests(LineCase):
         ranges = [each.headers["range"] for each in self.service.seen if "range" in each.headers]
         self.assertEqual(ranges[-1], f"bytes={5 * PART}-")  # the sixth chunk waited for the next byte
 
-    @slow
     def test_replaced_object(self):
         """What was fetched of another object of that name and size is not used."""
         self.interrupt_download()
@@ -408,7 +398,6 @@ class DownloadTests(LineCase):
         self.assertEqual(self.attempt_copy(), 0)
         self.assertEqual(self.tree("b/")["film"], content(2))
 
-    @slow
     def test_damage_before_the_break(self):
         """The bytes from before the break are verified with the rest.  If they are wrong, they are given up."""
         stored = self.service.objects()["p/film"]
@@ -422,7 +411,6 @@ class DownloadTests(LineCase):
 
 
 class OrderTests(LineCase):
-    @slow
     def test_few_long_files(self):
         """Only a few long files are open at once, and small ones pass them."""
         self.put(*(f"film-{number}" for number in range(20)), content=content(2, 3))
@@ -450,7 +438,6 @@ class OrderTests(LineCase):
     def stored(self, path):
         return next((each for each in self.service.buckets["backup"].get(f"p/{path}", ())), None)
 
-    @slow
     def test_later_change(self):
         """A small file that is written during a long one passes it, and no part is sent twice."""
         self.start(f"run m {TARGET} --interval 1")
@@ -462,7 +449,6 @@ class OrderTests(LineCase):
         self.assertEqual(self.status().state, "current")
         self.assert_nothing_left()
 
-    @slow
     def test_replaced_long_file(self):
         """A long file arrives although it is replaced all the time, beside small changes."""
         self.start(f"run m {TARGET} --interval 1")
@@ -472,7 +458,6 @@ class OrderTests(LineCase):
             self.world.run(7.0)
         self.assertEqual(self.stored("film").body, content(1))
 
-    @slow
     def test_second_cluster(self):
         """On the way to another cluster too, a small file passes a long one, which is not read again."""
         read = route.FlatRoute.read

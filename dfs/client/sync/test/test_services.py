@@ -25,7 +25,6 @@ from dfs.client.sync.test import services
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, StandIn, Stored
 from dfs.protocol.values import MAX_OWN, TAG, XATTRS, Properties
 from dfs.runtime.errors import CommandFailed
-from dfs.test.marks import slow
 
 PART = 1000
 OBJECT_FAULTS = 100  # of a seeded sample.  Raise these two to try all
@@ -171,27 +170,22 @@ class ProfileTests(ServiceCase):
         self.assertEqual(shown.headers["content-type"], "text/x-mine")
         self.assertEqual(shown.tags, [("year", "2027")] * profile.has_tags)
 
-    @slow
     def test_amazon(self):
         """Files come back exactly, and other clients see their tags.  Wasabi differs only in its errors."""
         self.round_trip(AMAZON)
 
-    @slow
     def test_r2(self):
         """All comes back from a service with the limits of Cloudflare R2."""
         self.round_trip(services.R2)
 
-    @slow
     def test_b2(self):
         """All comes back from a service with the limits of Backblaze B2."""
         self.round_trip(services.B2)
 
-    @slow
     def test_gcs(self):
         """All comes back from a service with the limits of Google Cloud Storage."""
         self.round_trip(services.GCS)
 
-    @slow
     def test_all_limits(self):
         """All comes back from a service that has all their limits at once."""
         self.round_trip(ALL_LIMITS)
@@ -203,7 +197,6 @@ class ProfileTests(ServiceCase):
         self.mirror(f"run m {TARGET} --once --parallel 1")
         self.assertEqual(Counter(self.uploads().values()), {1: 7, 2: 1})
 
-    @slow
     def test_long_tags(self):
         """Tags that do not fit the metadata are stored where there are tags.  Elsewhere only that name is refused."""
         tags = {f"{TAG}{number}": Random(number).randbytes(128).hex() for number in range(10)}
@@ -239,7 +232,6 @@ class ProfileTests(ServiceCase):
         self.run_once()
         self.assertEqual(self.service.hasty, [])
 
-    @slow
     def test_other_spelling(self):
         """At R2, a rename to an equal name does not delete the copy, and two such names are both kept."""
         self.serve(services.R2)
@@ -346,7 +338,6 @@ class BadAnswerTests(ServiceCase):
 
         self.service.tamper = tamper
 
-    @slow
     def test_answers_about_objects(self):
         """Whatever is wrong with the answers about one object, the others are copied, and none gets wrong bytes."""
         self.patch(bucket, "MAX_FAILURES", 10**6)
@@ -398,7 +389,6 @@ class BadAnswerTests(ServiceCase):
 
         self.service.tamper = tamper
 
-    @slow
     def test_lasting_error_of_one_name(self):
         """The round finishes without that name, and a later one brings it.  At a full service nothing is deleted."""
         self.serve(AMAZON)
@@ -417,7 +407,6 @@ class BadAnswerTests(ServiceCase):
         self.run_once()
         self.assert_restores()
 
-    @slow
     def test_state_needs_no_header(self):
         """A round ends although the answer with its state lacks any one header."""
         self.serve(AMAZON)
@@ -428,7 +417,6 @@ class BadAnswerTests(ServiceCase):
             self.run_once()
             self.assertIn(f"p/{name}", self.service.objects())
 
-    @slow
     def test_answers_about_the_bucket(self):
         """A bad listing or state may end a command, but with a message.  The next one finds a sound copy."""
         self.serve(AMAZON)

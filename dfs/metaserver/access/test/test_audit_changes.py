@@ -17,11 +17,12 @@ from dfs.protocol.errors import FileNotFound, PermissionDenied, QuotaExceeded
 from dfs.simulation.checks.audit import deed_of
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
-from dfs.test.marks import slow
+from dfs.test.marks import simulated
 
 PUT, DELETE = "s3:PutObject", "s3:DeleteObject"
 
 
+@simulated
 class ChangeCase(SynchronousTestCase):
     settings = ClusterSettings()
 
@@ -231,7 +232,6 @@ class SurvivalTests(ChangeCase):
         self.assertEqual(self.told(), [("ann", PUT, f"box/{name}", "ok") for name in names])
         self.assertEqual([gap.kind for gap in self.gaps], gaps)
 
-    @slow
     def test_snapshot(self):
         """A member that has caught up by a snapshot gives all lines alone."""
         late = next(name for name in self.cluster.meta if name != self.leader())
