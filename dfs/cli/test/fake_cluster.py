@@ -31,12 +31,17 @@ from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
 
 
+async def _plain_bucket(*arguments: Any) -> m.FolderInfo:
+    return m.FolderInfo(True, False, 0, m.FolderSettings())
+
+
 class FakeCluster(Trees):
     """:ivar files: the bytes of each name."""
 
     def __init__(self, *names: str) -> None:
         self.files = {name: name.encode() for name in names}
-        requests: Any = SimpleNamespace(context=SimpleNamespace(runtime=SimpleNamespace(reactor=Clock())))
+        context = SimpleNamespace(runtime=SimpleNamespace(reactor=Clock()), ask=_plain_bucket)
+        requests: Any = SimpleNamespace(context=context)
         super().__init__(requests, self.list, self.delete_file, self.rename_file, self.copy)
 
     def info(self, name: str) -> m.FileInfo:
@@ -105,6 +110,7 @@ class FakeClient:
         self.folders = SimpleNamespace(
             rename=self._refused, remove=self._refused, schemes=self._copies,
             usage=self.at_deletion, remove_emptied=self._without_settings,
+            info=_plain_bucket, right_holders=self._nobody,
         )  # fmt: skip
         self.history = SimpleNamespace(moment=self._refused)
 
@@ -114,6 +120,9 @@ class FakeClient:
 
     async def _without_settings(self, folder: str) -> None:
         """These folders have no settings that could end."""
+
+    async def _nobody(self, folder: str) -> m.RightHolders:
+        return m.RightHolders(0, ())
 
     def at_deletion(self) -> None:
         raise FileNotFound("no past is kept")

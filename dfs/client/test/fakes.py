@@ -176,6 +176,9 @@ class FakeMetadata:
     def _OpenFiles(self, request: m.OpenFiles) -> m.FilesOpened:
         return open_files(self, request)
 
+    def _GetFolder(self, request):
+        return m.FolderInfo(True, False, 0, m.FolderSettings())
+
     def _RemoveFolder(self, request):
         raise FileNotFound(f"there is no folder named {request.folder!r}")
 

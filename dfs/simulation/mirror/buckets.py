@@ -117,7 +117,7 @@ class BucketHunt:
         for name in names:
             await self._files.delete(name)
             del self._contents[name]
-        await self._files.folders.remove_emptied(bucket)
+        await self._files.folders.remove_emptied(bucket)  # with the marker of a public one
         if is_copied:
             await self.sites.sleep(2.5 * POLL_INTERVAL)
             self.sites.operations["bucket held"] += 1

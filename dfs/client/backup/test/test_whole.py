@@ -445,9 +445,9 @@ class RestoreTests(WholeCase):
         self.assertEqual(self.do(self.new.users.public()), [])
 
     def test_past_outside_buckets_ends(self):
-        """A file outside buckets that only an earlier round's snapshot holds gives its space back."""
+        """The snapshots that earlier rounds took of the files outside buckets are released, and do not pile up."""
         for content in b"first", b"second":
-            self.do(self.fs.upload(content, "loose", replace=True))
+            self.put("loose", content=content, folder="")
             self.round()
         self.world.run(30)
         self.assertEqual(schema.FOLDERS.get(self.cluster.leader().program._machine.store, "").dropped, ())

@@ -104,7 +104,7 @@ class SettlingTests(SynchronousTestCase):
         cluster.world.run_until(lambda: all(leader.inventories.may_delete(node) for node in nodes))
         for chunk in cluster.chunks:
             chunk.stop()  # no heartbeat disturbs
-        connection = cast(IConnection, SimpleNamespace(peer=SimpleNamespace(trusted=True, user="")))
+        connection = cast(IConnection, SimpleNamespace(peer=SimpleNamespace(trusted=True, user=""), is_local=False))
         for request, patient in ((BeginRebuild(FileId(FILE), Generation(GENERATION)), True), (part(), False)):
             answer = service.handle(connection, request)
             cluster.world.run(1.0 if patient else 0.0)
