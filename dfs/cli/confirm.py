@@ -2,10 +2,12 @@
 
 import argparse
 import sys
+from collections.abc import Awaitable, Callable
 
 from dfs.cli.command import Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import printable
+from dfs.client.errors import FileExists
 from dfs.runtime.interfaces import Runtime
 
 
@@ -30,6 +32,19 @@ async def confirm_sentences(options: argparse.Namespace, runtime: Runtime, sente
     """As :func:`confirm`, for what dfs.client.consequences has found.  With "" nothing is asked."""
     if sentences:
         await confirm(options, runtime, printable(sentences[0].lower() + sentences[1:].removesuffix(".")))
+
+
+async def add_or_replace[T](options: argparse.Namespace, runtime: Runtime, add: Callable[..., Awaitable[T]]) -> T:
+    """Add something that has a name.  If something else has that name, :func:`confirm` comes before it is replaced.
+
+    :param add: takes ``replace``, and without it raises FileExists.
+    """
+    try:
+        return await add(replace=options.yes)
+    except FileExists as taken:
+        consequence = f"{printable(taken.message)}, and this replaces it"
+    await confirm(options, runtime, consequence)
+    return await add(replace=True)
 
 
 async def says_yes(question: str, runtime: Runtime) -> bool:

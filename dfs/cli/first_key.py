@@ -75,7 +75,7 @@ class FirstKey:
         known = [each.target for each in (await client.notify.list()).deliveries] if self.webhooks else []
         for target in self.webhooks:
             if target not in known:
-                await client.notify.add(target.text, name=target.name, token=target.token.decode())
+                await client.notify.add(target.text, name=target.name, token=target.token.decode(), replace=True)
 
     async def _provide_buckets(self, client: Client) -> None:
         for name, public in self.buckets.items():

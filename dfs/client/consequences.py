@@ -137,6 +137,15 @@ async def of_schedules(fs: Client, folder: str, wanted: Sequence[Schedule]) -> s
     return joined(what, "A locked one goes when its lock ends." if any(each.lock for each in erased) else "")
 
 
+def of_added_schedule(former: Sequence[Schedule], added: Schedule) -> str:
+    """Which schedule a new one would replace.  A bucket has one for each period."""
+    for each in former:
+        if each.every_ms == added.every_ms and added.count not in (0, each.count):
+            period = format_duration(each.every_ms / 1000)
+            return f"This replaces the schedule that takes a snapshot every {period}, and keeps the last {each.count}."
+    return ""
+
+
 def _surplus(schedules: Sequence[Schedule], taken: Sequence[Snapshot]) -> list[Snapshot]:
     """The oldest snapshots, beyond each schedule's count.  A schedule counts all snapshots of its period as its own,
     also those that an ended one has left.

@@ -137,7 +137,7 @@ class Hunt:
         await self.cluster.wait_ready()
         files = await self._files.__aenter__()
         for name in self._receivers:
-            await files.notify.add("http://receiver.invalid/", name=name)
+            await files.notify.add("http://receiver.invalid/", name=name, replace=True)
         events = rules.events_from_words(["put", "delete"])
         for bucket in BUCKETS:
             await files.folders.make(bucket)

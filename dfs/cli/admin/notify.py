@@ -5,9 +5,11 @@ buckets.
 import argparse
 import shlex
 import sys
+from functools import partial
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.confirm import add_or_replace, yes_flag
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.notify import NO_SENDER, label
@@ -17,15 +19,17 @@ from dfs.client.event_rules import SHORT_NAMES, arn_of, events_from_words, words
 from dfs.client.events.sender import MAX_BACKOFF
 from dfs.codec.text import read_line
 from dfs.protocol.messages import Delivery, EventRule, Notifications, NotifyTarget
+from dfs.runtime.interfaces import Runtime
 
 ADD_ONE = "add a webhook with `dfs notify add URL`"
 
 
-async def add(client: Client, options: argparse.Namespace) -> int:
+async def add(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     target = options.url or options.run or options.heartbeat or ""
     kind = {"command": options.run is not None, "heartbeat": options.heartbeat is not None}
+    adding = partial(client.notify.add, target, **kind, name=options.name or "", token=options.token or "")
     try:
-        await client.notify.add(target, **kind, name=options.name or "", token=options.token or "")
+        await add_or_replace(options, runtime, adding)
     except BadRequest as error:
         raise UsageError(error.message, error.hint or "see dfs notify add --help") from error
     _show(await client.notify.list(), options)
@@ -177,6 +181,7 @@ def _add_flags(parser: Parser) -> None:
     )
     parser.add_argument("--name", help="the URL gets no problems, but the events of the buckets whose rules name it so")
     parser.add_argument("--token", help="the bearer token for those events; - reads it from stdin")
+    yes_flag(parser)
 
 
 def _read_token(options: argparse.Namespace) -> None:

@@ -2,10 +2,12 @@
 
 import argparse
 import sys
+from functools import partial
 from typing import Any
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.confirm import add_or_replace, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.api import Client
@@ -13,11 +15,13 @@ from dfs.client.oidc.claims import show_claim_rule
 from dfs.codec.text import text_of
 from dfs.protocol.messages import Provider
 from dfs.protocol.messages.sign_on import MAX_AUTHORITY
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration
 
 
-async def add(client: Client, options: argparse.Namespace) -> int:
-    provider = await client.providers.add(
+async def add(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    adding = partial(
+        client.providers.add,
         options.provider,
         options.issuer,
         options.client_id,
@@ -28,6 +32,7 @@ async def add(client: Client, options: argparse.Namespace) -> int:
         lifetime=options.seconds,
         authority=options.authority,
     )
+    provider = await add_or_replace(options, runtime, adding)
     await _show(client, [provider], options)
     if provider.endpoints.authorization and not options.json:
         print("Allow the redirect address at the provider, with the host name by which people open the console.")
@@ -127,10 +132,15 @@ def _add_flags(parser: Parser) -> None:
         "--name-claim", default="", metavar="CLAIM", help="a unique claim that stands for ${aws:username} (default sub)"
     )
     parser.add_argument("--ca-file", metavar="FILE", help="trust this certificate authority for the provider")
+    yes_flag(parser)
 
 
 SSO = (
-    Action("add", "Add or replace an OpenID Connect provider.", Command(add, _add_flags, before=_read_files)),
+    Action(
+        "add",
+        "Add an OpenID Connect provider. It asks before it replaces one.",
+        Command(add, _add_flags, before=_read_files),
+    ),
     Action("list", "Show the providers, their rules, and the addresses that gateways call.", Command(list_providers)),
     Action("revoke", "Revoke all sign-ins and temporary keys from a provider.", Command(end_keys, _name_flag)),
     Action("remove", "Remove a provider, and revoke its sign-ins and keys.", Command(end_keys, _name_flag)),

@@ -6,6 +6,7 @@ import json
 import shlex
 import sys
 import time
+from functools import partial
 from typing import Any
 
 from attrs import asdict
@@ -14,6 +15,7 @@ from dfs.cli import flags
 from dfs.cli.admin.rights import GROUP, WHY
 from dfs.cli.admin.status import AT_REST, OPEN
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.confirm import add_or_replace, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.users import Users, parse_policy, show_permits
@@ -27,6 +29,7 @@ from dfs.protocol.messages.users import ADMIN, Account, ChosenKey, KeyInfo, KeyS
 from dfs.protocol.rights.rules import show_rule
 from dfs.protocol.security.logins import access_key_id, check_chosen, is_chosen, key_number
 from dfs.runtime.container import INNER_ADDRESSES, has_private_network
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration
 
 NO_TERMS = UserTerms()
@@ -147,8 +150,8 @@ async def _change(client: Client, options: argparse.Namespace) -> None:
     _say(options, describe(changed, terms), f"rights of {changed.name}: {rights(changed, terms)}")
 
 
-async def policy(client: Client, options: argparse.Namespace) -> int:
-    """`dfs user policy`: list, set or remove named policies."""
+async def policy(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    """`dfs user policy`: list, set or remove named policies.  Asks before it replaces one."""
     users = client.users
     name = options.policy
     if options.off:
@@ -156,7 +159,7 @@ async def policy(client: Client, options: argparse.Namespace) -> int:
         _say(options, {"policy": name, "removed": True}, f"removed the policy {name}")
         return 0
     if options.allow is not None:
-        found = [await users.set_policy(name, options.allow)]
+        found = [await add_or_replace(options, runtime, partial(users.set_policy, name, options.allow))]
     else:
         found = [await users.policy(name)] if name else await users.policies()
     rows: list[tuple[str, ...]] = [("policy", "rights")]
@@ -400,6 +403,7 @@ def _policy_flags(parser: Parser) -> None:
     )
     change.add_argument("--file", metavar="FILE", help="set it to this IAM document")
     change.add_argument("--off", action="store_true", help="remove it")
+    yes_flag(parser)
 
 
 def _revoke_flags(parser: Parser) -> None:
@@ -441,7 +445,7 @@ USER = (
     ),
     Action(
         "policy",
-        "List, set or remove named policies. A change applies to all who have the policy.",
+        "List, set or remove named policies. A change applies to all who have the policy, so it asks first.",
         Command(policy, _policy_flags, before=_read_document),
     ),
     Action("group", "List or change groups. Their members have their policies.", GROUP),

@@ -14,9 +14,13 @@ HOOK = "http://hook.invalid/"  # never connected to
 
 class EventTests(HistoryCase):
     def test_targets_and_rules(self):
-        """A target is added, changed and removed by its name, and its token is never shown."""
+        """A target is added, changed after a yes, and removed by its name.  Its token is never shown."""
         self.assertIn("arn:minio:sqs::app:webhook", self.dfs(f"notify add {HOOK} --name app"))
-        shown = self.dfs(f"notify add {HOOK}new --name app --token SECRET --json")
+        self.dfs(f"notify add {HOOK} --name app")
+        for other in f"{HOOK}new", f"{HOOK} --token SECRET":
+            self.dfs(f"notify add {other} --name app", 2)
+            self.assertIn("there is a target app already", self.err)
+        shown = self.dfs(f"notify add {HOOK}new --name app --token SECRET --json --yes")
         self.assertEqual((shown.count(HOOK), f"{HOOK}new" in shown, "SECRET" in shown), (1, True, False))
         for _ in range(2):
             self.dfs("notify events p --to app --on put --suffix .jpg")

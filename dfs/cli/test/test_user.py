@@ -36,6 +36,18 @@ class PolicyTests(test_history.HistoryCase):
         self.dfs("user policy team --off")
         self.assertNotIn("team", self.dfs("user policy"))
 
+    def test_policy_is_not_replaced_unasked(self):
+        """That holds for a built-in one too.  A script may set the same policy again."""
+        for _ in range(2):
+            self.dfs("user policy team --allow p/:read")
+        before = self.dfs("user policy")
+        for name in "team", "readonly":
+            self.dfs(f"user policy {name} --allow p/:all", 2)
+            self.assertIn(f"there is a policy {name} already, and this replaces it", self.err)
+        self.assertEqual(self.dfs("user policy"), before)
+        self.dfs("user policy team --allow q/:read --yes")
+        self.assertIn("q/:read", self.dfs("user policy team"))
+
     def test_document(self):
         """An IAM document is read from a file, as PowerShell saves it."""
         path, text = Path(self.mktemp()), policy(statement("GetObject", "p/*"), statement("*", "q/*", effect="Deny"))

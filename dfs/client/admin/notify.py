@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 from dfs.client.context import Context
-from dfs.client.errors import BadRequest, Unavailable
+from dfs.client.errors import BadRequest, FileExists, Unavailable
 from dfs.client.event_rules import TARGET_NAME, check_all
 from dfs.client.folders import under
 from dfs.protocol import messages as m
@@ -68,17 +68,29 @@ class Notify:
         self._context = context
 
     async def add(
-        self, target: str, *, command: bool = False, heartbeat: bool = False, name: str = "", token: str = ""
+        self,
+        target: str,
+        *,
+        command: bool = False,
+        heartbeat: bool = False,
+        name: str = "",
+        token: str = "",
+        replace: bool = False,
     ) -> None:
         """Notify a webhook's URL from now on, or run a shell command on the gateway's machine.
 
         :param heartbeat: send no notices to the URL, but call it every minute while there is no problem.
-        :param name: send no notices to the URL, but the events of the buckets whose rules have this name.  It takes
-            the place of a target that has the name already.
+        :param name: send no notices to the URL, but the events of the buckets whose rules have this name.
         :param token: is sent with those events, as a bearer token.
+        :param replace: give the target of this name the new URL and token.  Its rules and waiting events stay.
+        :raises FileExists: a different target has this name.
         """
         added = m.NotifyTarget(target, command, heartbeat, name, token.encode(errors="surrogatepass"))
         check_target(added)
+        if name and not replace:
+            present = (each.target for each in (await self.list()).deliveries)
+            if any(each.name == name and each != added for each in present):
+                raise FileExists(f"there is a target {name} already", "choose another name")
         await self._context.mutate(lambda operation: m.ChangeNotifyTarget(operation, added, False), m.Done)
 
     async def remove(self, target: m.NotifyTarget) -> None:

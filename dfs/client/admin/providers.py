@@ -3,9 +3,11 @@
 import builtins
 from collections.abc import Iterable
 
+from attrs import evolve
+
 from dfs.client.admin.users import issued
 from dfs.client.context import Context
-from dfs.client.errors import BadName, FileNotFound
+from dfs.client.errors import BadName, FileExists, FileNotFound
 from dfs.client.names import check_length
 from dfs.protocol import messages as m
 from dfs.protocol.messages.permits import MAX_CLAIM_RULES
@@ -43,12 +45,15 @@ class Providers:
         name_claim: str = "",
         lifetime: float | None = None,
         authority: str = "",
+        replace: bool = False,
     ) -> m.Provider:
-        """Add or replace a provider.  This process asks the issuer for its addresses.
+        """Add a provider.  This process asks the issuer for its addresses, so adding the same one again renews them.
 
         :param rules: each as in ``groups=staff:readwrite``: a claim, its value, and a named policy.
         :param lifetime: seconds for which a sign-in lasts; by default twelve hours.
         :param authority: certificates in PEM that are trusted for this provider.
+        :param replace: give the provider of this name these rules and settings.
+        :raises FileExists: a different provider has this name.
         """
         texts = [rules] if isinstance(rules, str) else rules
         parsed = tuple(dict.fromkeys(rule for text in texts for rule in parse_claim_rule(text)))
@@ -57,7 +62,13 @@ class Providers:
         _check(given, secret)
         provider: m.Provider = await self._context.runtime.threads.run(discovered, given)
         check_length("scope", provider.scope, MAX_SCOPE)
-        await self._set(m.Registration(provider, secret.encode()), revoke=False)
+
+        added = m.Registration(provider, secret.encode())
+        if not replace:
+            namesakes = (each for each in await self.registrations() if each.provider.name == name)
+            if any(_as_typed(each) != _as_typed(added) for each in namesakes):
+                raise FileExists(f"there is a provider {name} already", "choose another name")
+        await self._set(added, revoke=False)
         return provider
 
     async def list(self) -> builtins.list[m.Provider]:
@@ -88,6 +99,13 @@ class Providers:
 
     async def _set(self, registration: m.Registration, revoke: bool) -> None:
         await self._context.mutate(lambda operation: m.SetProvider(operation, registration, revoke), m.Done, False)
+
+
+def _as_typed(registration: m.Registration) -> m.Registration:
+    """A registration without what the issuer and the leader have added to it."""
+    provider = registration.provider
+    rules = tuple(evolve(rule, revision=0) for rule in provider.rules)
+    return evolve(registration, provider=evolve(provider, rules=rules, endpoints=m.Endpoints()))
 
 
 def _unknown(name: str) -> FileNotFound:

@@ -15,7 +15,15 @@ from attrs import evolve
 
 from dfs.client.admin.audit import AuditReader, Gap
 from dfs.client.context import Context
-from dfs.client.errors import BadName, BadRequest, DFSError, FileNotFound, PermissionDenied, PreconditionFailed
+from dfs.client.errors import (
+    BadName,
+    BadRequest,
+    DFSError,
+    FileExists,
+    FileNotFound,
+    PermissionDenied,
+    PreconditionFailed,
+)
 from dfs.client.iam.policies import exact_policy, policy_of
 from dfs.client.names import check_length, check_name
 from dfs.protocol import messages as m
@@ -394,13 +402,18 @@ class Users:
     async def _policies(self, after: str) -> tuple[m.NamedPolicy, ...]:
         return (await self._context.ask(m.ListNamedPolicies(after, self._only), m.NamedPolicyPage)).policies
 
-    async def set_policy(self, name: str, allow: Allow | bytes | m.NamedPolicy) -> m.NamedPolicy:
+    async def set_policy(
+        self, name: str, allow: Allow | bytes | m.NamedPolicy, *, replace: bool = True
+    ) -> m.NamedPolicy:
         """Create or replace a named policy, from rules or from the bytes of an IAM document.  It applies at once to
         all who have it.
 
+        :param replace: False raises FileExists if a different policy has this name, also a built-in one.
         :raises BadRequest: the document cannot be enforced exactly.  The message names the statement.
         """
         policy = evolve(allow, name=name) if isinstance(allow, m.NamedPolicy) else parse_policy(name, allow)
+        if not replace and any(each.name == name and each != policy for each in await self.policies()):
+            raise FileExists(f"there is a policy {name} already", "choose another name, or change that one")
         await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, False), m.Done, False)
         return policy
 

@@ -157,7 +157,8 @@ async def enable(call: Call) -> None:
 
 
 async def set_policy(call: Call) -> None:
-    await call.fs.users.set_policy(call.text("name"), _allow(call.text("text")))
+    """Create a policy.  Only the form that shows a present policy sends ``confirmed``, and so replaces it."""
+    await call.fs.users.set_policy(call.text("name"), _allow(call.text("text")), replace=call.is_confirmed)
 
 
 async def change_group(call: Call) -> None:
@@ -168,8 +169,12 @@ async def change_group(call: Call) -> None:
     users = call.fs.users
     if step == "remove":
         await users.remove_group(name)
-    elif step in ("create", "enable", "disable"):
-        await users.change_group(name, create=step == "create", disabled={"enable": False, "disable": True}.get(step))
+    elif step == "create":
+        if any(each.name == name for each in await users.groups()):
+            raise HttpError(409, f"There is a group {name} already. Choose another name.")
+        await users.change_group(name, create=True)
+    elif step in ("enable", "disable"):
+        await users.change_group(name, disabled=step == "disable")
     elif step in ("add", "drop", "attach", "detach"):
         await users.change_group(name, **cast(Document, {step: [word]}))
     else:

@@ -32,7 +32,7 @@ from dfs.gateway.http import HttpError
 from dfs.health.backups import backup_of, mirrors_of
 from dfs.health.layout import Layout
 from dfs.health.survival import limits_of_promise, of_scheme, promise
-from dfs.health.words import count
+from dfs.health.words import count, joined
 from dfs.protocol.messages import Action, EventRule, Right, Rule, Usage
 from dfs.protocol.messages.folders import (
     ExpiryFilter,
@@ -292,18 +292,26 @@ async def delete_snapshot(call: Call) -> Document | None:
 
 
 async def set_schedule(call: Call) -> Document | None:
-    """Schedule snapshots, as `dfs snapshot schedule` does.  A count of 0 ends the schedule with this period."""
+    """Schedule snapshots, as `dfs snapshot schedule` does.  A count of 0 ends the schedule with this period.
+
+    ``instead_of`` is the period of the schedule that the user changes.  Any other is replaced only after a question.
+    """
     folder = _bucket(call)
     every_ms = milliseconds(_required_age(call, "every"))
     if not 0 <= (kept := argument(call.arguments, "count", int)) <= MAX_SNAPSHOTS:
         raise HttpError(400, f"A bucket has at most {MAX_SNAPSHOTS:,} snapshots.")
     former = (await call.fs.folders.info(folder)).history.schedules
     added = Schedule(every_ms, kept, any(each.after_rounds for each in former))  # so it is in a mirror's copy
-    schedules = [each for each in former if each.every_ms != every_ms] + [added] * (kept > 0)
+    changed_ms = milliseconds(_age(call, "instead_of")) if call.optional("instead_of") else 0
+    others = [each for each in former if each.every_ms != changed_ms]
+    schedules = [each for each in others if each.every_ms != every_ms] + [added] * (kept > 0)
     if len(schedules) > MAX_SCHEDULES:
         raise HttpError(400, f"A bucket has at most {MAX_SCHEDULES} schedules. Remove one first.")
-    if not call.is_confirmed and (erased := await consequences.of_schedules(call.fs, folder, schedules)):
-        return {"ask": erased}
+
+    if not call.is_confirmed:
+        erased = await consequences.of_schedules(call.fs, folder, schedules)
+        if question := joined(consequences.of_added_schedule(others, added), erased):
+            return {"ask": question}
     await call.fs.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
     return None
 

@@ -16,7 +16,7 @@ from jwt.utils import base64url_encode
 from twisted.internet.address import IPv4Address
 from twisted.internet.defer import CancelledError, Deferred
 
-from dfs.client.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable
+from dfs.client.errors import BadRequest, FileExists, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.logins import Login
 from dfs.client.oidc import fetch
 from dfs.client.oidc.claims import person_of
@@ -42,6 +42,7 @@ class ProviderCase(TemporaryKeyCase):
         self.added = self.add()
 
     def add(self, rules=RULES, name="id", secret="s3 cret", client="dfs", **options):
+        options = {"replace": True} | options
         return self.wait(self.fs.providers.add(name, self.provider.url, client, rules, secret=secret, **options))
 
     def exchange(self, token=None, **arguments):
@@ -50,6 +51,16 @@ class ProviderCase(TemporaryKeyCase):
 
 
 class WebIdentityTests(ProviderCase):
+    def test_not_replaced_unasked(self):
+        """A provider's name is taken for other rules or another secret.  The same words may be given again."""
+        self.add(RULES[1:])
+        self.add()  # which gives the first rule a revision
+        before = self.wait(self.fs.providers.registrations())
+        self.add(replace=False)
+        for other in {"rules": RULES[1:]}, {"secret": "another"}, {"client": "another"}:
+            self.assertRaises(FileExists, self.add, replace=False, **other)
+        self.assertEqual(self.wait(self.fs.providers.registrations()), before)
+
     def test_rights_come_from_rules(self):
         """No match gives no key, and no key from STS is an admin."""
         self.assertEqual(self.reads(self.exchange(f"{self.provider.token(aud=['other', 'dfs'])}\r\n")), ALLOWED)

@@ -34,7 +34,7 @@ def _wide_rules(accounts: Accounts) -> Iterator[tuple[str, str]]:
 
     for name, policy in accounts.policies.items():
         if is_policy_name(name) and (rules := _rules_to_settle(policy)):
-            yield f"policy {name}", _message(f"the policy {name}", ["policy", name], rules)
+            yield f"policy {name}", _message(f"the policy {name}", ["policy", name, "--yes"], rules)
 
     for number, (user, key) in accounts.by_key.items():
         own = policy_of_key(number)

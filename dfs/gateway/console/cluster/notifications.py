@@ -7,7 +7,7 @@ a shell on the gateway's machine.
 
 import re
 
-from dfs.client.errors import PreconditionFailed
+from dfs.client.errors import FileExists, PreconditionFailed
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.protocol.messages import Notifications, NotifyTarget
 
@@ -48,10 +48,16 @@ async def targets(call: Call) -> Document:
     return _document(await call.fs.notify.list())
 
 
-async def add(call: Call) -> None:
+async def add(call: Call) -> Document | None:
+    """Add a target.  It asks before it replaces a target of events that has this name."""
+    url = call.text("url").strip()
     name = call.optional("name").strip()
     token = call.optional("token").strip()
-    await call.fs.notify.add(call.text("url").strip(), heartbeat=_is_heartbeat(call), name=name, token=token)
+    try:
+        await call.fs.notify.add(url, heartbeat=_is_heartbeat(call), name=name, token=token, replace=call.is_confirmed)
+    except FileExists:
+        return {"ask": f"There is a target {name} already. Its events will go to the new URL, with the new token."}
+    return None
 
 
 async def remove(call: Call) -> None:

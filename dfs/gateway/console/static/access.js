@@ -116,8 +116,9 @@ function editPolicy(policy) {
     !policy && field("Name", { name: "name", required: true }),
     h("label", {}, "One rule on each line, or an IAM document",
       h("textarea", { name: "text", rows: 12, required: true, placeholder: "reports/:read,list" }, text)),
-    h("p.soft", {}, "It applies at once to everyone who has a policy of this name."),
-  ], "Save", (values) => change("policy", { name: policy?.name ?? values.name.trim(), text: values.text }));
+    policy && h("p.soft", {}, "A change applies at once to everyone who has this policy."),
+  ], "Save", (values) =>
+    change("policy", { name: policy?.name ?? values.name.trim(), text: values.text, confirmed: Boolean(policy) }));
 }
 
 function attached({ name, policies: own }, policies) {

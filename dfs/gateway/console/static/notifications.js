@@ -1,13 +1,15 @@
 // The targets that are notified of problems and of the events of buckets. For admins; `dfs notify` does the same.
 
 import { get, post } from "./api.js";
+import { postAgreed } from "./public.js";
 import { button, copyable, count, dialog, field, fill, form, h, named } from "./ui.js";
 
 export async function notificationsPage(root) {
   const show = (answer, wasTested = false) => fill(root, page(answer, wasTested, actions));
   const reload = async () => show(await get("notifications"));
   const actions = {
-    add: (values) => post("add-notification", values).then(reload),
+    add: (values) => postAgreed("add-notification", values, "Replace the target?", "Replace")
+      .then((isMade) => isMade && reload()),
     remove: (target) => post("remove-notification", target).then(reload),
     test: async () => show(await post("test-notifications"), true),
   };

@@ -197,7 +197,7 @@ function snapshots(bucket) {
     ],
     actions: bucket.exists && [
       button("Take one", () => takeSnapshot(bucket)),
-      button("Schedule", () => editSchedule(bucket, bucket.schedules[0])),
+      button("Schedule", () => editSchedule(bucket)),
     ],
   };
 }
@@ -217,15 +217,17 @@ function takeSnapshot(bucket) {
     (values) => change(bucket, "snapshot", values));
 }
 
-function editSchedule(bucket, schedule = { every_ms: 86400000, count: 30 }) {
+/** The dialog that adds a schedule, or changes the `present` one. */
+function editSchedule(bucket, present) {
+  const schedule = present ?? { every_ms: 86400000, count: 30 }, instead_of = present ? `${present.every_ms}ms` : "";
   dialog("Take snapshots regularly", [
     ageField("One every", "every", schedule.every_ms, true),
     field("Keep the last", { type: "number", name: "count", min: 1, value: schedule.count, required: true }),
-    bucket.schedules.length > 0 && note("Another period adds a schedule. The present ones stay."),
+    !present && bucket.schedules.length > 0 && note("Another period adds a schedule. The present ones stay."),
     forAllBuckets(bucket.inherits.schedules && bucket.schedules.length > 0,
       "dfs snapshot schedule / --every 1d --count 30"),
-  ], "Save", (values) => change(bucket, "schedule", { every: ageOf(values, "every"), count: Number(values.count) },
-    "Keep fewer snapshots?", "Keep fewer"));
+  ], "Save", (values) => change(bucket, "schedule",
+    { every: ageOf(values, "every"), count: Number(values.count), instead_of }, "Change the schedule?", "Change it"));
 }
 
 function versioning(bucket) {

@@ -43,11 +43,16 @@ class AccessTests(BrowserCase):
 
         self.press("New policy")
         self.page.get_by_label("One rule on each line").fill("photos/:read")
+        self.answer("Name", "readonly", "Save")
+        self.sees("dialog", "There is a policy readonly already")
         self.answer("Name", "family", "Save")
         policy = self.page.get_by_role("row", name="family")
         name, delete = (policy.get_by_role("button", name=each).bounding_box() for each in ("family", "Delete"))
         self.assertGreater(delete["x"], name["x"] + name["width"] + 8)
         self.look("policies")
+        self.press("family")
+        self.answer("One rule on each line", "photos/:read,list", "Save")
+        expect(policy).to_contain_text("read, list")
 
         self.press("Help", "link")
         self.sees("h1", f"dfs {__version__}")
