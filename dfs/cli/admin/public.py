@@ -7,7 +7,7 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
-from dfs.client.admin.users import parse_rule
+from dfs.client.admin.users import how_to_close, parse_rule
 from dfs.client.api import Client
 from dfs.client.folders import under
 from dfs.protocol.messages import Right
@@ -21,7 +21,10 @@ async def public(client: Client, options: argparse.Namespace) -> int:
         if "/" not in prefix or prefix.startswith("/"):
             raise UsageError("name a bucket or a folder in it", "as in `dfs public media/images --allow read`")
         rights = 0 if options.off else options.allow
-        await client.users.set_public(prefix, rights)
+        wider = await client.users.set_public(prefix, rights)
+        if wider and not rights:
+            warning = f"the rules of {prefix} are removed, but it lies within the public prefix {wider[0].prefix}"
+            print(printable(f"dfs: {warning}; {how_to_close(wider[0])}"), file=sys.stderr)
         if rights & (Right.WRITE | Right.DELETE):
             warning = f"anyone who reaches a gateway can now change files in {printable(prefix)}"
             print(f"dfs: {warning}; consider a limit with `dfs quota set`", file=sys.stderr)

@@ -113,6 +113,12 @@ async def require_actions(users: Users, actions: Action, folder: str) -> None:
             raise PermissionDenied(message, "it needs the right manage, or a policy that allows it")
 
 
+def how_to_close(public: Rule) -> str:
+    """The hint that names the command which removes a public rule."""
+    typed = shlex.quote(public.prefix if public.prefix.endswith("/") else f"{public.prefix}*")
+    return f"make that one private, with `dfs public {typed} --off`"
+
+
 def _rules(allow: Allow) -> tuple[Rule, ...]:
     rules = [allow] if isinstance(allow, str) else allow
     return tuple(parse_rule(rule) if isinstance(rule, str) else rule for rule in rules)
@@ -505,14 +511,16 @@ class Users:
             if not (start := page.next):
                 return found
 
-    async def set_public(self, prefix: str, rights: int) -> None:
+    async def set_public(self, prefix: str, rights: int) -> builtins.list[Rule]:
         """Let anyone use the names that begin with ``prefix`` through a gateway.  With no rights, these names become
         private again.  For a folder that includes a rule without its last ``/``, as `mc anonymous` sets it.
         It needs the right ``manage``, and each right that is public in the top folder afterwards.
 
         The folder of the prefix is made if it is missing.  Public access ends when that folder is deleted or renamed.
 
-        :raises BadRequest: a shorter public prefix would keep the names public.
+        Returns the rules of shorter prefixes, which go on applying to these names.
+
+        :raises BadRequest: the names have no rule of their own to remove, and a shorter prefix keeps them public.
         """
         check_name(prefix)
         if "/" not in prefix or re.search(r"[*?]|\$\{", prefix):
@@ -531,11 +539,9 @@ class Users:
             without_slash = prefix.removesuffix("/")
             kept = [rule for rule in former if rule.prefix != without_slash and not rule.prefix.startswith(prefix)]
 
-        wider = [rule.prefix for rule in kept if prefix.startswith(rule.prefix)]
-        if wider and not rights:
-            typed = shlex.quote(wider[0] if wider[0].endswith("/") else f"{wider[0]}*")
-            hint = f"make that one private, with `dfs public {typed} --off`"
-            raise BadRequest(f"{prefix!r} lies within the public prefix {wider[0]!r}", hint)
+        wider = [rule for rule in kept if prefix.startswith(rule.prefix)]
+        if wider and not rights and len(kept) == len(former):
+            raise BadRequest(f"{prefix!r} lies within the public prefix {wider[0].prefix!r}", how_to_close(wider[0]))
 
         policy = m.PublicPolicy(merged([*kept, Rule(prefix, int(rights))]))
         request = partial(m.SetPublic, folder=folder, policy=policy, acl=0, former=former)
@@ -543,6 +549,7 @@ class Users:
             await self._context.mutate(partial(request, prefix=prefix), m.Done, False)
         except UnknownRequest:  # a metadata server is of 0.8.0, and its upgrade ties the rule
             await self._context.mutate(request, m.Done, False)
+        return wider
 
     async def set_public_policy(self, folder: str, policy: m.PublicPolicy | None, acl: int | None = None) -> None:
         """For gateways: replace the S3 policy of a top folder, or the rights that its ACL gives.  None keeps one."""

@@ -38,6 +38,7 @@ MEDIA = {
 }  # fmt: skip
 """The only types that are sent as what they are: none of them can hold a script."""
 GONE = "It was deleted or moved meanwhile."
+NO_BUCKET_NAME = "S3 programs need a bucket name of 3 to 63 lowercase letters, digits and dashes, as in photos-2026."
 REPLACED = "It was replaced by another file meanwhile."
 
 
@@ -82,6 +83,16 @@ async def list_folder(call: Call) -> Document:
 # ---- bytes
 
 
+async def _check_bucket(call: Call, name: str) -> None:
+    """Refuse a name that would create a top folder which S3 cannot list.  One that exists may get further files."""
+    bucket = top_folder(name)
+    if not bucket or is_bucket_name(bucket[:-1]):
+        return
+    with suppress(PermissionDenied):  # an admin has chosen this folder for a user who may only write
+        if not await call.fs.folders.exists(bucket):
+            raise HttpError(400, f"{NO_BUCKET_NAME} Open a bucket, and upload the folder there.")
+
+
 async def check_upload(call: Call) -> None:
     """Refuse an upload before it begins if the cluster would refuse it after its last byte: for rights, a taken name or
     the quota.
@@ -91,6 +102,7 @@ async def check_upload(call: Call) -> None:
     user = await principal_of(call.fs.users)
     if not user.may(Right.WRITE, name):
         raise HttpError(403, "You may not write here. Ask an admin for the right.")
+    await _check_bucket(call, name)
     with suppress(FileNotFound):
         needed -= (await call.fs.stat(name)).size
         if not argument(call.arguments, "replace", bool):
@@ -107,6 +119,7 @@ async def upload(call: Call) -> Document:
     services = call.services
     if not request.has_length:
         raise HttpError(411, "An upload needs the header Content-Length.")
+    await _check_bucket(call, call.text("name"))
     payload = Payload(request, Signature("", "", "", "", UNSIGNED), b"", services.runtime.threads, None)
     properties = metadata.from_headers({"content-type": request.headers.get("content-type", "")})
     modified_ms = call.optional("modified") or "0"
@@ -175,9 +188,7 @@ def _new_name(call: Call, is_folder: bool) -> str:
     if {"", ".", ".."} & set(name.split("/")):
         raise HttpError(400, 'Choose another name: no part of it may be empty, "." or "..".')
     if is_folder and not parent and not is_bucket_name(name):
-        raise HttpError(
-            400, "S3 programs need a name of 3 to 63 lowercase letters, digits and dashes, as in photos-2026."
-        )
+        raise HttpError(400, NO_BUCKET_NAME)
     return parent + name
 
 
@@ -233,6 +244,23 @@ async def rename(call: Call) -> Document:
     if question := await new_names.question(call, {source: target}, call.text("parent")):
         return {"ask": question}
     return {"name": target, "left": await _move(call, source, version, target)}
+
+
+async def restore_as(call: Call) -> Document | None:
+    """Restore a deleted or replaced file under another name within its folder."""
+    if "/" in call.text("name"):
+        raise HttpError(400, 'A name cannot contain "/". Restore the file in its own folder, and then use Move.')
+    target = _new_name(call, is_folder=False)
+    version = version_of(call.text("version"))
+    if question := await new_names.question(call, {call.text("source"): target}, call.text("parent")):
+        return {"ask": question}
+
+    await _check_free(call, target)
+    try:
+        await call.fs.restore(version, target)
+    except FileExists:
+        raise HttpError(409, "A file with this name already exists.") from None
+    return None
 
 
 def _moved_name(name: str, folder: str) -> str:

@@ -105,6 +105,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "GET retention": trash.retention,
     "GET deleted": trash.deleted,
     "POST restore": trash.restore,
+    "POST restore-as": files.restore_as,
     "POST restore-folder": trash.restore_folder,
     "GET settings": settings.overview,
     "POST redundancy": settings.set_redundancy,

@@ -13,6 +13,7 @@ import re
 from contextlib import suppress
 
 from attrs import evolve, field, frozen
+from twisted.logger import Logger
 
 from dfs.client.admin.users import principal_of
 from dfs.client.errors import BadRequest, DFSError, PermissionDenied
@@ -34,6 +35,8 @@ ENDED = {
     "session": "Sign in first.",
     "link": "This link has expired, was ended, or is incomplete. Ask for a new one.",
 }
+
+_log = Logger()
 
 
 @frozen
@@ -77,6 +80,7 @@ class Sessions:
         self._advice = "" if services.login.user == ADMIN.name else FOR_ADMINS
         self._seen: dict[tuple[str, str], Signer] = {}
         self._used: dict[Token, str] = {}  # tickets, and their users
+        self._started = services.runtime.reactor.seconds()
 
     async def _signer(self, access_key: str, day: str, may_be_stale: bool = True) -> Signer | None:
         """The signer of this key, or None if the key does not work.
@@ -121,15 +125,29 @@ class Sessions:
         return token, signer
 
     async def by_ticket(self, text: str) -> Signer:
-        """Authenticate by the ticket of `dfs console`.  A gateway takes a ticket once: it stands in a command line and
-        in the browser's history.
+        """Authenticate by the ticket of `dfs console`.  It works once, because it stands in a command line and in the
+        browser's history.
+
+        The cluster records the use for the other gateways.  It cannot while it is away, so a gateway also remembers
+        the tickets that it has taken, and takes none that is older than its memory.
         """
         ticket, signer = await self.check(text, "ticket", may_be_stale=True)
         self._used = {each: user for each, user in self._used.items() if each.expires > self._now()}
-        if ticket in self._used or [*self._used.values()].count(signer.user.name) >= MAX_TICKETS:
+        has_too_many = [*self._used.values()].count(signer.user.name) >= MAX_TICKETS
+        if ticket in self._used or has_too_many or self._is_before_start(ticket):
             raise HttpError(401, ENDED["ticket"])
+
         self._used[ticket] = signer.user.name
+        try:
+            await within(self._services, CLUSTER_TIMEOUT, self._record_end(ticket))
+        except DFSError as error:  # the page of health is needed most while the cluster is away
+            _log.warn("only this gateway knows that a link of `dfs console` was used: {why}", why=error.message)
         return signer
+
+    def _is_before_start(self, ticket: Token) -> bool:
+        """Whether a ticket was made before the second in which this gateway started."""
+        uptime: float = self._services.runtime.reactor.seconds() - self._started
+        return ticket.expires - LIFETIMES["ticket"] < int(self._now() - uptime)
 
     async def by_secret(self, access_key: str, secret: str) -> Signer:
         """Authenticate by a secret.  ``secret`` is that of the access key, or a whole login line, as it was pasted."""
@@ -189,15 +207,14 @@ class Sessions:
 
     async def end(self, token: Token) -> None:
         """End a session or a link on every gateway."""
-
-        async def record() -> None:
-            own = await self._services.client()
-            await own.users.end_token(token.access_key, EndedToken(token.id, 1000 * token.expires))
-
         scope = token.access_key, token.day
         if known := self._seen.get(scope):  # or an outage would bring the token back
             self._seen[scope] = evolve(known, ended=(*known.ended[-MAX_ENDED_TOKENS:], token.id))
-        await within(self._services, 2 * CLUSTER_TIMEOUT, record())
+        await within(self._services, 2 * CLUSTER_TIMEOUT, self._record_end(token))
+
+    async def _record_end(self, token: Token) -> None:
+        own = await self._services.client()
+        await own.users.end_token(token.access_key, EndedToken(token.id, 1000 * token.expires))
 
     async def end_link(self, text: str, by: Signer) -> None:
         """End a shared link.  Only the user who made it and admins may."""

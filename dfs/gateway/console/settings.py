@@ -32,7 +32,7 @@ from dfs.gateway.http import HttpError
 from dfs.health.backups import backup_of, mirrors_of
 from dfs.health.layout import Layout
 from dfs.health.survival import limits_of_promise, of_scheme, promise
-from dfs.health.words import count, joined
+from dfs.health.words import count, joined, listed
 from dfs.protocol.messages import Action, EventRule, Right, Rule, Usage
 from dfs.protocol.messages.folders import (
     ExpiryFilter,
@@ -452,12 +452,29 @@ async def public(call: Call) -> Document:
     return {"rules": _rule_documents(await call.fs.users.public())}
 
 
-async def set_public(call: Call) -> Document | None:
-    """Make a prefix public, as `dfs public --allow` does.  No rights makes it private."""
+async def set_public(call: Call) -> Document:
+    """Make a prefix public, as `dfs public --allow` does.  No rights removes its rules.
+
+    The answer has the rules of shorter prefixes, which go on applying.
+    """
     prefix = call.text("prefix")
     text = call.text("rights")
     rights = parse_rule(f":{text}").rights if text else 0
-    if rights & (Right.WRITE | Right.DELETE) and not call.is_confirmed:
-        return {"ask": "Anyone who reaches the gateway can then change files here and fill the disks. Set a quota too."}
-    await call.fs.users.set_public(prefix, rights)
-    return None
+    if rights and not call.is_confirmed and (question := await _before_public(call, Rule(prefix, rights))):
+        return {"ask": question}
+    return {"wider": _rule_documents(await call.fs.users.set_public(prefix, rights))}
+
+
+async def _before_public(call: Call, wanted: Rule) -> str:
+    """What to ask before a public rule is set.  Only the form that shows the present rule sends ``is_change``."""
+    present = [] if call.optional("is_change") else await call.fs.users.public()
+    sentences = [
+        f"This replaces the rule by which anyone may {listed(right_names(rule.rights))} here."
+        for rule in present
+        if rule.prefix == wanted.prefix and rule.rights & ~wanted.rights
+    ]
+    if wanted.rights & (Right.WRITE | Right.DELETE):
+        sentences.append(
+            "Anyone who reaches the gateway can then change files here and fill the disks. Set a quota too."
+        )
+    return joined(*sentences)

@@ -158,6 +158,9 @@ _RESTORES = [
     lambda u, s: u.fs.restore(s.gone.file_id),
     lambda u, s: u.fs.restore(s.gone.file_id, s.target),
     lambda u, s: u.console("POST restore", files=_files(s.gone.name, s.gone.file_id)),
+    lambda u, s: u.console(
+        "POST restore-as", source=s.gone.name, version=str(s.gone.file_id), parent=s.plain, name="back", confirmed=True
+    ),
     _undo_in_console,
 ]
 _RENAMES_OF_BUCKETS = [

@@ -1,10 +1,10 @@
 // The page of what was deleted or replaced. A deleted folder is one row, and is restored in one step.
 
 import { get, post } from "./api.js";
-import { bucketOf, folderLink, isFolder, parentOf, settingsLink, timeLink } from "./links.js";
+import { bucketOf, folderLink, isFolder, lastPart, parentOf, settingsLink, timeLink } from "./links.js";
 import { Listing } from "./listing.js";
 import { Restore } from "./past.js";
-import { publicRules, publicTag } from "./public.js";
+import { postAgreed, publicRules, publicTag } from "./public.js";
 import { blank, button, count, date, dialog, duration, field, fill, h, named, size, sum, tag, toast } from "./ui.js";
 import { changed, refusalOf } from "./work.js";
 
@@ -109,13 +109,15 @@ async function restoreOne(entry) {
     return work.report(entry.name, [""], [" in ", h("a", { href: folderLink(entry.name) }, named(entry.name)), settings]);
   }
   if (!entry.replaced_by) return restoreMany([entry]);
-  const value = entry.name.replace(/(\.[^./]*)?$/, " (restored)$1");
+  const parent = parentOf(entry.name), value = lastPart(entry.name).replace(/(\.[^./]*)?$/, " (restored)$1");
   dialog("Another file has this name now", [
-    field("Restore it as", { name: "name", value, required: true }),
+    field("Restore it as", { name: "name", value, required: true, dir: "auto" }),
+    parent && h("p.soft", {}, "It comes back in ", named(parent), "."),
     h("p.soft", {}, "To replace the present file instead, open it under Files and choose from its versions."),
   ], "Restore", async ({ name }) => {
-    await restoreFile({ ...entry, name });
-    toast([named(name), " restored"]);
+    const body = { source: entry.name, version: entry.version, parent, name };
+    if (!(await postAgreed("restore-as", body, "Restore it?", "Restore"))) return false;
+    toast([named(parent + name.trim()), " restored"]);
     changed();
   });
 }

@@ -54,8 +54,9 @@ export function makePublic(prefix, then, rights) {
       " For all names that begin alike, end with *, as in photos/2026-*."),
   ], rights ? "Save" : "Make public", async ({ folder, ...ticked }) => {
     const body = { prefix: rights ? prefix : prefixOf(folder), rights: Object.keys(ticked).join(",") };
+    if (rights) body.is_change = "yes";
     if (!body.rights) throw new Error("Tick at least one thing that anyone may do.");
-    if (!(await postAgreed("public", body, "Let anyone change files?", "Allow it"))) return false;
+    if (!(await postAgreed("public", body, "Change what anyone may do?", "Allow it"))) return false;
     toast([named(body.prefix), " is public"]);
     await then();
     if (!rights) showAddress(body.prefix);
@@ -75,7 +76,9 @@ function showAddress(prefix) {
 }
 
 async function makePrivate(prefix, then) {
-  await post("public", { prefix, rights: "" });
-  toast([named(prefix), " and all below it is private again"]);
+  const { wider } = await post("public", { prefix, rights: "" });
+  const left = wider.map((rule) => [` Anyone may still ${words.format(rule.rights)} in all of `, named(rule.prefix), "."]);
+  toast(left.length ? ["The rule of ", named(prefix), " is removed.", left]
+    : [named(prefix), " and all below it is private again"]);
   await then();
 }

@@ -142,12 +142,20 @@ class PastTests(FamilyCase):
         before = FAMILY | before
         self.assertTrue(self.stored() == before)
 
+        self.put("family/one.txt", b"2")
+        self.page.reload()
+        self.page.get_by_role("row", name="family/one.txt").get_by_role("button", name="Restore").click()
+        expect(self.page.get_by_label("Restore it as")).to_have_value("one (restored).txt")
+        self.answer("Restore it as", "first.txt", "Restore")
+        self.sees("#toast", "family/first.txt restored")
+        before |= {"family/one.txt": b"2", "family/first.txt": b"1"}
+
         self.dfs("rm", "-r", "family/")
         self.page.reload()
-        self.sees("tbody", "7 files")
+        self.sees("tbody", "8 files")
         self.look("deleted-bucket")
         self.press("Restore")
-        self.sees("#toast", "7 files restored")
+        self.sees("#toast", "8 files restored")
         self.assertTrue(self.stored() == before)
 
     def as_reader(self):
@@ -403,8 +411,9 @@ class SettingsTests(FamilyCase):
         self.says("Snapshots", "One every day; the last 30 are kept.")
         self.press_in("Snapshots", "Schedule")
         self.answer("Keep the last", "90", "Save")
+        self.press("Change it")
         self.says("Snapshots", "the last 90 are kept.")
-        self.press_in("Snapshots", "Schedule")
+        self.press_in("Snapshots", "Change")
         expect(self.page.get_by_label("Keep the last")).to_have_value("90")
         self.press("Cancel")
         shown = self.document("history", "show", "family")

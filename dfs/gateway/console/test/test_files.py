@@ -436,7 +436,7 @@ class SettingsTests(ConsoleCase):
 
         self.call("POST window", **BOX, keep="30d")
         self.assertEqual(self.history(), ((30, False), ([5], True)))
-        self.call("POST schedule", **BOX, every="1d", count=9)
+        self.call("POST schedule", **BOX, every="1d", count=9, instead_of="1d")
         self.assertEqual(self.shown()["default"]["window_ms"], 7 * DAY_MS)
         self.assertIn("ask", self.call("POST inherit-window", **BOX))
         self.assertEqual(self.history(), ((30, False), ([9], False)))
@@ -486,7 +486,8 @@ class SettingsTests(ConsoleCase):
         self.assertEqual(self.shown(), before)
         self.call("POST delete-snapshot", **BOX, **CHANGES["delete-snapshot"], confirmed=True)
         for route, change in CHANGES.items():
-            self.assertEqual(self.call(f"POST {route}", **BOX, **change, confirmed=route in asking), {})
+            answer = self.call(f"POST {route}", **BOX, **change, confirmed=route in asking)
+            self.assertEqual(answer, {"wider": []} if route == "public" else {})
         self.assertIn("ask", self.call("POST window", **BOX, keep=""))
         seen = self.shown(reader)
         self.assertEqual(seen["may"], {"admin": False, "manage": False, "delete": False, "write": False})

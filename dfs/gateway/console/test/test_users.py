@@ -3,9 +3,9 @@
 import json
 
 from dfs.client.admin.users import Users
-from dfs.gateway.console.routes import OF_DISKS
+from dfs.gateway.console.routes import API, OF_DISKS
 from dfs.gateway.console.test.test_files import BOX, ConsoleCase
-from dfs.gateway.console.tokens import LIFETIMES
+from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
 from dfs.gateway.server import Gateway
 from dfs.metaserver.apply.cluster import users
 from dfs.protocol.errors import Unavailable
@@ -67,6 +67,41 @@ class SignOutTests(ConsoleCase):
         self.assertIn("revoke the key", self.call("POST logout", by=self.console(self.keys))["note"])
         self.wait(25)
         self.assertEqual(self.call("POST logout", by=self.console(self.keys)), {})
+
+
+class TicketTests(ConsoleCase):
+    def ticket(self):
+        login = self.cluster.login
+        now = self.gateway.services.runtime.wall_time()
+        ticket = Token(login.access_key_id, day_of(now), int(now) + LIFETIMES["ticket"], 1)
+        return str(ticket.signed(login.signing_key(ticket.day, *SCOPE), "ticket"))
+
+    def sign_in(self, ticket):
+        return self.ask("POST", f"{API}login", json.dumps({"ticket": ticket}).encode(), {"X-Dfs-Token": ""}).status
+
+    def new_gateway(self):
+        return Gateway(self.gateway.services.config, self.gateway.services.runtime)
+
+    def test_other_gateway(self):
+        """The link of `dfs console` works once in the whole cluster."""
+        other = self.new_gateway()
+        ticket = self.ticket()
+        self.assertEqual(self.sign_in(ticket), 200)
+        self.gateway = other
+        self.assertEqual(self.sign_in(ticket), 401)
+
+    def test_restart(self):
+        """It does not work again after a restart, even if the cluster could not record its use.  A new one works."""
+
+        async def away(*_):
+            raise Unavailable("no leader")
+
+        self.patch(Users, "end_token", away)
+        ticket = self.ticket()
+        self.assertEqual([self.sign_in(ticket), self.sign_in(ticket)], [200, 401])
+        self.wait(2)
+        self.gateway = self.new_gateway()
+        self.assertEqual([self.sign_in(ticket), self.sign_in(self.ticket())], [401, 200])
 
 
 class LinkTests(ConsoleCase):
