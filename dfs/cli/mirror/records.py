@@ -11,6 +11,7 @@ from attrs import asdict
 from dfs.cli import flags
 from dfs.cli.admin.status import folder_title, mirror_line
 from dfs.cli.command import Command, Parser
+from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import name_flag, read_secret
@@ -52,6 +53,7 @@ async def _add_to_target(
         target_of(options, Target(options.to)),
         folder=options.folder,
         key=key,
+        another_key=True,  # see _confirm_key
         encrypt=options.encrypt,
         history=options.history,
         leave_out=options.leave_out,
@@ -91,6 +93,13 @@ async def _make_key(client: Client, options: argparse.Namespace, path: str, runt
             raise
 
 
+async def _confirm_key(client: Client, options: argparse.Namespace, key: str, path: str, runtime: Runtime) -> None:
+    """Ask before a mirror gets a saved key that opens none of the cluster's backups."""
+    if other := await client.mirrors.keyed_mirror(options.name, key):
+        what = f"the key in {printable(path)} does not open the backup {other}"
+        await confirm(options, runtime, f"{what}, so you would have to keep two keys")
+
+
 async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     await check_buckets(client, options.leave_out)
     await client.mirrors.check_new_name(options.name)
@@ -99,6 +108,8 @@ async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime
         await _make_key(client, options, path, runtime)  # the key is on disk before the cluster uses it
     is_saved = not is_new or can_ask(options)
     key = read_key(path).line()
+    if not is_new:  # whoever names a new file asks for a new key
+        await _confirm_key(client, options, key, path, runtime)
     is_sent = not options.to
 
     def on_tested() -> None:
@@ -112,7 +123,12 @@ async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime
             lines, fields = await _add_to_target(client, options, key, on_tested)
         else:
             await client.mirrors.add_all(
-                options.name, key=key, user=options.user, alarm_after=options.alarm_after, leave_out=options.leave_out
+                options.name,
+                key=key,
+                another_key=True,
+                user=options.user,
+                alarm_after=options.alarm_after,
+                leave_out=options.leave_out,
             )
     except Exception as error:
         if not is_saved and (isinstance(error, REFUSALS) or not is_sent):
@@ -183,7 +199,7 @@ async def remove(client: Client, options: argparse.Namespace) -> int:
     return shared.report(options, f"removed the mirror {options.name}; its target keeps its files", name=options.name)
 
 
-async def confirm(client: Client, options: argparse.Namespace) -> int:
+async def confirm_deletes(client: Client, options: argparse.Namespace) -> int:
     is_restored = (await client.mirrors.find(options.name)).mirror.doubted == RESTORED
     held = await client.mirrors.confirm(options.name, always=options.always, count=options.count, bucket=options.bucket)
     if is_restored:
@@ -210,6 +226,7 @@ def _add_flags(parser: Parser) -> None:
         help="raise an alarm when it lags or fails for longer than this (default: 1h, and 7d with a folder as --to)",
     )
     target_flags(parser)
+    yes_flag(parser)
 
 
 def _check_add(options: argparse.Namespace) -> None:
@@ -255,5 +272,5 @@ def _confirm_flags(parser: Parser) -> None:
 ADD = Command(add, _add_flags, _check_add)
 LIST = Command(show)
 REMOVE = Command(remove, name_flag)
-CONFIRM = Command(confirm, _confirm_flags)
+CONFIRM = Command(confirm_deletes, _confirm_flags)
 EXEMPT = Command(exempt, _exempt_flags)

@@ -14,7 +14,7 @@ from dfs.health.words import count
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Unavailable
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, MIRROR_NAME
-lazy from dfs.protocol.security.backup_keys import chosen_key
+lazy from dfs.protocol.security.backup_keys import BackupKey, chosen_key
 
 ALARM_AFTER = DEFAULT_ALARM_MS / 1000
 DISK_WORDS: dict[m.RemovableState, Any] = {
@@ -118,6 +118,7 @@ class MirrorRecords:
         name: str,
         *,
         key: str = "",
+        another_key: bool = False,
         user: str = "",
         alarm_after: float = ALARM_AFTER,
         leave_out: Iterable[str] = (),
@@ -126,11 +127,13 @@ class MirrorRecords:
         The cluster does not keep it, and the users cannot be restored without it, so store it in another place.
 
         :param key: the backup key of the cluster's other backups.  For the first one, a key is made by default.
+        :param another_key: accept a ``key`` that opens none of the other backups, as when theirs is lost.
         :param user: who may run it besides admins.  This user needs the rights to read and list all names.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         """
         check_name(user or "-")
-        await self._check_one_key(name, key)
+        if not (key and another_key):
+            await self._check_one_key(name, key)
         chosen = chosen_key(key, self._context.runtime.entropy)
         fields = m.ALL_BUCKETS, user, milliseconds(alarm_after), chosen.for_plain.public_key
         if left_out := top_folders(leave_out):  # in one request, so that no refusal leaves a mirror that copies them
@@ -141,8 +144,11 @@ class MirrorRecords:
 
     async def _check_one_key(self, name: str, key: str) -> None:
         """Raises BadRequest if a new mirror would get a second backup key, although nobody has asked for one."""
-        if not key and (other := await self.keyed_mirror(name)):
-            hint = "give that key, or one from `new_key` if it is lost"
+        other = await self.keyed_mirror(name, key)
+        if other and key:
+            raise BadRequest(f"this backup key does not open the backup {other}", "give the key that you saved for it")
+        if other:
+            hint = "give that key. If it is lost, give one from `new_key`, with `another_key`"
             raise BadRequest(f"this cluster has a backup key already, which the mirror {other} uses", hint)
 
     async def check_new_name(self, name: str) -> None:
@@ -152,11 +158,15 @@ class MirrorRecords:
         if any(each.name == name for each in await self.list()):
             raise FileExists(f"there is a mirror named {name} already", "choose another name, or change that one")
 
-    async def keyed_mirror(self, besides: str = "") -> str:
-        """The name of a mirror that has a backup key, or "" if the cluster has none yet."""
-        return next(
-            (each.name for each in await self.list() if each.folder == m.ALL_BUCKETS and each.name != besides), ""
-        )
+    async def keyed_mirror(self, besides: str = "", key: str = "") -> str:
+        """The name of a mirror that has a backup key, or "" if the cluster has none yet.
+
+        :param key: the answer is also "" if this is the key of one of those mirrors.
+        """
+        keyed = [each for each in await self.records() if each.mirror.is_whole and each.mirror.name != besides]
+        ids = {*BackupKey.parse(key).ids, b""} if key else set()  # a leader of 0.8.0 tells no id
+        is_known = any(each.key_id in ids for each in keyed)
+        return keyed[0].mirror.name if keyed and not is_known else ""
 
     async def accept(self, name: str, *, plain: bool = False, no_history: bool = False) -> None:
         """Accept a weakness of a mirror, so that it may begin and the status shows no problem for it.

@@ -10,7 +10,7 @@ KEY_FILE = "backup.key"
 
 TEXT = """\
 # This is the backup key of the dfs cluster {cluster}.
-# It opens all backups of that cluster.
+# It opens all backups of that cluster, except those for which you have chosen another key.
 # Without it, an encrypted backup cannot be restored. Keep it secret, and away from the server.
 # It was made on {day}{purpose}.
 #

@@ -198,6 +198,7 @@ class MirrorTargets(MirrorRecords):
         *,
         folder: str | None = None,
         key: str = "",
+        another_key: bool = False,
         encrypt: bool = True,
         history: bool = True,
         leave_out: Iterable[str] = (),
@@ -211,6 +212,7 @@ class MirrorTargets(MirrorRecords):
 
         :param folder: the bucket to copy.  By default the mirror copies all buckets, and the users.
         :param key: the backup key of the cluster's other backups.  For the first one, a key is made by default.
+        :param another_key: accept a ``key`` that opens none of the other backups, as when theirs is lost.
         :param encrypt: encrypt the files, their metadata and the settings.  Names and sizes stay visible.  A mirror of
             one bucket cannot be encrypted, and needs False.
         :param history: a bucket without versioning is given it if it is new, and is refused otherwise.  False takes it
@@ -231,15 +233,16 @@ class MirrorTargets(MirrorRecords):
             raise cannot_encrypt("a mirror of one bucket", stored.address)
         backup_key = None
         public_key = b""
-        key_ids: tuple[bytes, ...] = ()
+        key_ids: set[bytes] = set()
         if folder is None:
-            await self._check_one_key(name, key)
             backup_key = chosen_key(key, self._context.runtime.entropy)
             public_key = (backup_key if encrypt else backup_key.for_plain).public_key
-            key_ids = backup_key.id, backup_key.for_plain.id
+            key_ids = backup_key.ids
             if encrypt:
                 stored = evolve(stored, is_encrypted=True)
                 secrets = evolve(secrets, encryption=backup_key.mirror_key.encode())
+            if not (key and (another_key or await self._goes_on_with(name, key, stored, secrets))):
+                await self._check_one_key(name, key)
         await self.check_new_name(name)
 
         top = m.ALL_BUCKETS if folder is None else under(folder)
@@ -259,6 +262,13 @@ class MirrorTargets(MirrorRecords):
         if encrypt and backup_key and not backup_key.is_for_encryption:
             messages += (OLDER_KEY,)
         return MirrorSetUp(test, messages, backup_key.line() if backup_key else "")
+
+    async def _goes_on_with(self, name: str, key: str, target: m.MirrorTarget, secrets: m.TargetSecrets) -> bool:
+        """Whether a key that no mirror uses is that of the backup which the target holds already."""
+        if not await self.keyed_mirror(name, key):
+            return False
+        _, verdict = await self._test("", target, secrets, prepares=False)
+        return verdict.key_id in BackupKey.parse(key).ids
 
     async def _accept_for_new_target(self, name: str, encrypt: bool, history: bool) -> None:
         if not (encrypt and history):

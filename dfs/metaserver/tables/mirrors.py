@@ -19,6 +19,7 @@ from dfs.protocol.messages.mirrors import (
     Mirror,
     MirrorLag,
 )
+from dfs.protocol.security.backup_keys import key_id_of
 
 MAX_SUMMED = 200
 """Buckets of a whole mirror from which its lag and its report are made, and that one confirmation covers."""
@@ -59,7 +60,10 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
         shown = _summed(store, mirror) if mirror.is_whole else mirror
         change = _oldest_change(store, mirror)
         lacks_from_ms = change[1] if change else None
-        found.append(MirrorLag(shown, lag_ms(change), details, is_test_due(mirror, details.test), lacks_from_ms))
+        is_due = is_test_due(mirror, details.test)
+        whole = schema.WHOLE_MIRRORS.get(store, name)
+        key_id = key_id_of(whole.public_key) if whole else b""
+        found.append(MirrorLag(shown, lag_ms(change), details, is_due, lacks_from_ms, key_id))
     return [mirror_turns.as_shown(each, found) for each in found]
 
 

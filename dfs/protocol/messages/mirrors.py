@@ -15,7 +15,7 @@ from typing import Annotated
 from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import PreconditionFailed
-from dfs.protocol.levels import LEVEL_6, LEVEL_8, LEVEL_9, LEVEL_10
+from dfs.protocol.levels import LEVEL_6, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.folders import Usage
 from dfs.protocol.messages.mirror_targets import MAX_MIRROR_TEXT, MAX_MIRRORS, MirrorDetails, MirrorName
@@ -185,7 +185,8 @@ class ListMirrors:
 class MirrorLag:
     """
     A mirror and its lag.  ``lag_ms`` is the age of the oldest change that the target may lack, or None if it lacks
-    none.  ``lacks_from_ms`` is the wall time of that change.
+    none.  ``lacks_from_ms`` is the wall time of that change.  ``key_id`` is the id of the backup key of a mirror of
+    all buckets.
     """
 
     mirror: Mirror
@@ -193,6 +194,7 @@ class MirrorLag:
     details: Annotated[MirrorDetails, Since(LEVEL_9)] = MirrorDetails()
     is_test_due: Annotated[bool, Since(LEVEL_9)] = False
     lacks_from_ms: Annotated[U64 | None, Since(LEVEL_10)] = None
+    key_id: Annotated[bytes, Blob(8), Since(LEVEL_11)] = b""
 
 
 @record

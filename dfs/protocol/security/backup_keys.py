@@ -140,7 +140,12 @@ class BackupKey:
 
     @property
     def id(self) -> bytes:
-        return _key_id(self.public_key)
+        return key_id_of(self.public_key)
+
+    @property
+    def ids(self) -> set[bytes]:
+        """The ids that its backups have: the encrypted ones, and the plain ones."""
+        return {self.id, self.for_plain.id}
 
     @property
     def mirror_key(self) -> MirrorKey:
@@ -181,7 +186,7 @@ def seal(plain: bytes, public_key: bytes, entropy: bytes) -> bytes:
     :param entropy: KEY_LENGTH random bytes.
     """
     drawn = X25519PrivateKey.from_private_bytes(entropy)
-    head = _VERSION + _key_id(public_key) + drawn.public_key().public_bytes_raw()
+    head = _VERSION + key_id_of(public_key) + drawn.public_key().public_bytes_raw()
     shared = drawn.exchange(X25519PublicKey.from_public_bytes(public_key))
     return b"".join([head, *_cipher(shared, head, public_key).encrypt_and_digest(plain)])
 
@@ -196,7 +201,8 @@ def key_id_in(sealed: bytes) -> bytes:
     return sealed[1:_ID_END]
 
 
-def _key_id(public_key: bytes) -> bytes:
+def key_id_of(public_key: bytes) -> bytes:
+    """The id of the backup key that has this public key.  The public key does not follow from it."""
     return hmac.digest(public_key, b"dfs backup key id 1", "sha256")[: _ID_END - 1]
 
 

@@ -250,7 +250,7 @@ class RunnerTests(EncryptedCase):
         """--encrypt needs a target, and takes a key of 0.6.0 with a warning."""
         self.patch(clusters, "read_secret_key", lambda: "secret")
         older = key_file(self, BackupKey(bytes(32)).line())
-        add = f"add other --all --backup-key {older} --encrypt"
+        add = f"add other --all --backup-key {older} --encrypt --yes"
         self.assertIn("only with --all and --to", self.refusal(add))
 
         added = self.mirror(f"{add} --to s3://backup/q --endpoint-url {self.service.url} --access-key key")

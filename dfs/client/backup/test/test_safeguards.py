@@ -101,11 +101,17 @@ class KeyTests(SafeguardCase):
         self.assertIn("leave the backup key out", refusal)
 
     def test_no_second_key_unasked(self):
-        """In a folder without the key's file, a second backup asks for that file."""
+        """In a folder without the key's file, a second backup asks for that file.  Another key needs a yes."""
         self.add()
         self.key.unlink()
         self.assertIn("--backup-key FILE", self.refusal(self.add, "second --all", "s3://backup/second"))
         self.assertIn("has a backup key already", self.refusal(self.do, self.fs.mirrors.add_all("second")))
+
+        other = self.fs.mirrors.new_key()
+        self.key.write_text(other)
+        self.assertIn("does not open the backup cloud", self.refusal(self.add, "second --all", "s3://backup/second"))
+        self.assertIn("does not open", self.refusal(self.do, self.fs.mirrors.add_all("second", key=other)))
+        self.add("second --all --yes", "s3://backup/second")
 
     def test_terminal(self):
         """The key is shown, and the mirror is added only after a yes."""

@@ -267,7 +267,7 @@ class BucketTests(WholeCase):
     def test_reader(self):
         """A user who may only read and list can run it, and is shown no secret."""
         login = self.do(self.fs.users.add("site2", ["*:read,list"]))
-        self.do(self.fs.mirrors.add_all("pull", key=self.fs.mirrors.new_key(), user="site2"))
+        self.do(self.fs.mirrors.add_all("pull", key=self.fs.mirrors.new_key(), another_key=True, user="site2"))
         self.patch(command, "_client", lambda *given: self.client(login) if given[-1] else self.client_of(self.target))
         self.assertEqual(self.mirror("run pull dfs:backup --from site2 --once")["files"], 3)
         self.assertNotIn(login.secret, b64decode(self.top_state()["settings"]["users"]))

@@ -10,7 +10,7 @@ from twisted.internet.defer import execute
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import consequences
-from dfs.client.backup.mirrors import Mirrors
+from dfs.client.backup.mirrors import Mirrors, Target
 from dfs.client.sync import boto_service, sides
 from dfs.client.sync.test.services import AMAZON, StandIn, error
 from dfs.client.sync.test.test_services import ServiceCase
@@ -37,8 +37,8 @@ class QuestionTests(ConsoleCase):
         """A lower count asks if it erases snapshots, and says how many."""
         self.call("POST schedule", **BOX, every="5s", count=30)
         self.wait(22)
-        self.assertEqual(self.call("POST schedule", **BOX, every="5s", count=20), {})
-        question = self.call("POST schedule", **BOX, every="5s", count=2)["ask"]
+        self.assertEqual(self.call("POST schedule", **BOX, every="5s", count=20, instead_of="5s"), {})
+        question = self.call("POST schedule", **BOX, every="5s", count=2, instead_of="5s")["ask"]
         self.assertIn(f"erases {self.snapshots() - 2} snapshots of box/", question)
         self.call("POST schedule", **BOX, every="5s", count=2, confirmed=True)
         self.wait(6)
@@ -234,6 +234,21 @@ class BackupTests(ConsoleCase):
         self.assertTrue(self.round().is_complete)
         trial = self.cluster.run(self.fs.mirrors.try_restore("cloud", key=key))
         self.assertTrue(trial.has_passed)
+
+    def test_second_backup(self):
+        """It takes the key of the first and no other, unless its target holds a backup of that other key."""
+        key, _ = self.add()
+        other = self.fs.mirrors.new_key()
+        second = self.form | {"name": "second", "address": "s3://backup/second"}
+        self.assertIn(b"does not open the backup cloud", self.call("POST add-backup", 400, **second, key=other))
+        self.call("POST add-backup", **second | {"encrypt": False}, key=key)
+        self.call("POST remove-mirror", name="second", confirmed=True)
+
+        target = Target(second["address"], self.service.url, "first", "secret")
+        self.cluster.run(self.fs.mirrors.set_up("second", target, key=other, another_key=True))
+        self.cluster.run(self.fs.mirrors.run("second"))
+        self.call("POST remove-mirror", name="second", confirmed=True)
+        self.call("POST add-backup", **second, key=other)
 
     def test_encrypted_again(self):
         """A removed backup goes on with the saved key, and gets no new one."""

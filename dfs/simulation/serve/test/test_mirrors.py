@@ -65,7 +65,11 @@ class StoredTargetTests(ServeCase):
         other, third = (each for each in self.owner.machines if each is not first)
         unknown = self.refused(BadRequest, lambda fs: fs.mirrors.test_target(Target("/mnt/usb", machine="nas9")))
         self.assertIn(first.name, unknown.hint)
-        self.ask(lambda fs: fs.mirrors.set_up("usb", Target("/mnt/usb", machine=first.name), key=fs.mirrors.new_key()))
+        self.ask(
+            lambda fs: fs.mirrors.set_up(
+                "usb", Target("/mnt/usb", machine=first.name), key=fs.mirrors.new_key(), another_key=True
+            )
+        )
 
         async def at_other(work):
             async with self.owner.client(other) as client:
