@@ -93,7 +93,15 @@ MOUNT_WRITABLE = Advice(
     "Otherwise mount it writable with `mount -o remount,rw`, and take `ro` out of /etc/fstab or the container's "
     "volume. dfs then goes on by itself.",
 )
+MEND_TARGET = Advice(
+    "Send a test, to see why it fails. Then correct that, or remove the target with `dfs notify remove`.",
+    "dfs keeps trying, and this problem ends when the target answers.",
+    (("dfs", "notify", "test"),),
+    link="#/notifications",
+)
 CURES = {
+    ProblemKind.NOTIFY_FAILS: MEND_TARGET,
+    ProblemKind.HEARTBEAT_FAILS: MEND_TARGET,
     ProblemKind.FAILED_START: Advice("Remove that cause.", TRIES_AGAIN),
     ProblemKind.READ_ONLY_MOUNT: MOUNT_WRITABLE,
     ProblemKind.MIRROR: Advice("See the progress and the error of each mirror.", commands=(("dfs", "mirror", "list"),)),

@@ -40,6 +40,8 @@ OF_ONE_SERVER = (
     Kind.SLOW_DISK,
 )  # fmt: skip
 """The alarms after which an owner asks whether files are lost, and whose sentence cannot tell."""
+OF_NO_DISK = (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE, Kind.NOTIFY_FAILS, Kind.HEARTBEAT_FAILS)
+"""The alarms whose subject is no disk, even if a disk has the same name."""
 
 FOR_CAUSE = {
     TrashCause.DISKS: "for lack of space on the disks",
@@ -517,7 +519,7 @@ class _Finder:
             if is_forked and kind in (Kind.UNKNOWN_REPLICAS, Kind.METADATA_DIFFERS):  # the other branch explains them
                 continue
 
-            names_no_disk = kind in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE)
+            names_no_disk = kind in OF_NO_DISK
             disk = None if names_no_disk else disks.get(subject)
             where = ""
             if disk and layout.starter is Starter.SERVE and layout.disk_name(disk) not in message:

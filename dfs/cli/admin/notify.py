@@ -12,7 +12,7 @@ from dfs.cli.command import Action, Command, Parser
 from dfs.cli.confirm import add_or_replace, yes_flag
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable, table
-from dfs.client.admin.notify import NO_SENDER, label
+from dfs.client.admin.notify import NO_SENDER
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest
 from dfs.client.event_rules import SHORT_NAMES, arn_of, events_from_words, words_of
@@ -86,7 +86,7 @@ async def send(client: Client, options: argparse.Namespace) -> int:
     deliveries = await client.notify.send(options.message)
     if not deliveries:
         raise CommandFailed("nobody is notified of problems", ADD_ONE, 3)
-    if failures := [f"{label(each.target)}: {each.failure}" for each in deliveries if each.failure]:
+    if failures := [f"{each.target.label}: {each.failure}" for each in deliveries if each.failure]:
         raise CommandFailed(f"the message did not reach {'; '.join(failures)}", "the gateway keeps trying")
     if options.json:
         print_json({"delivered": len(deliveries)})

@@ -17,15 +17,6 @@ TEST_TIMEOUT = 45.0  # seconds: enough for a new sender to take over, and for a 
 NO_SENDER = "no gateway runs, and notifications are sent by a gateway"
 
 
-def label(target: m.NotifyTarget) -> str:
-    """A target's name for logs and alarms.  The rest of a URL or a command may be a secret."""
-    if target.is_command:
-        return "the command"
-    if target.name:
-        return f"the target {target.name}"
-    return f"the {target.kind} at {urlsplit(target.text).netloc.rpartition('@')[2]}"
-
-
 def check_target(target: m.NotifyTarget) -> None:
     """Raise BadRequest unless the name, token and URL or command of a notification target are valid."""
     if target.name and not re.fullmatch(TARGET_NAME, target.name):

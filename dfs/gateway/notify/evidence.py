@@ -43,12 +43,15 @@ class Evidence:
     @property
     def is_well(self) -> bool:
         """Whether the cluster is well, so that a heartbeat may be sent.  An unsafe file system does not count: an owner
-        may stay on it for years, and heartbeats that never come could not tell of a dead machine.
+        may stay on it for years, and heartbeats that never come could not tell of a dead machine.  Nor does a failing
+        heartbeat, which only the next heartbeat can end.
         """
         health = self._complete()
         if health is None or health.can_upload is False:
             return False
-        return all(problem.kind is ProblemKind.UNSAFE_FOLDER for problem in health.problems)
+        return all(
+            problem.kind in (ProblemKind.UNSAFE_FOLDER, ProblemKind.HEARTBEAT_FAILS) for problem in health.problems
+        )
 
     def has_ended(self, problem: Absent) -> bool:
         """Whether the facts prove that a problem which is no longer listed has ended."""
@@ -58,6 +61,8 @@ class Evidence:
             case ProblemKind.NO_LEADER | ProblemKind.MIRROR | ProblemKind.CLOCK | ProblemKind.PROVIDER:
                 return True
             case ProblemKind.EVENTS_LATE | ProblemKind.EVENTS_LOST:
+                return True
+            case ProblemKind.NOTIFY_FAILS | ProblemKind.HEARTBEAT_FAILS:
                 return True
             case ProblemKind.UNKNOWN_PROXY | ProblemKind.UPLOADS_WAIT | ProblemKind.NOT_STORED:
                 return True

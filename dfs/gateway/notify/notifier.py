@@ -8,7 +8,6 @@ from attrs import Factory, define
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
-from dfs.client.admin.notify import label
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.events.sender import Connect, Sender
 from dfs.gateway.notify import delivery
@@ -178,12 +177,17 @@ class Notifier:
         return await client.monitor.poll_members(poll)
 
     def _follow_leader(self, answer: m.Notifications) -> None:
+        was_sender = self._is_sender
         self._has_heard_leader = True
         self._is_sender = self._reports_outage = answer.sender == self._name
         if self._is_sender:
             self._problems.inherit(self._owed_by_sender)
         self._owed_by_sender = [] if self._is_sender else from_shared(answer.owed)
         self._set_targets(answer)
+        if not was_sender:  # a target that failed before a restart or a takeover fails until it takes a notice
+            for each in answer.deliveries:
+                if not each.target.name:
+                    self._outboxes[each.target].failure = each.failure
         self._events.serve([each for each in self._outboxes if each.name and self._is_sender and self._running])
         if not self._is_sender:
             self._problems.keep_only_outage()
@@ -284,4 +288,4 @@ class Notifier:
         if (outbox := self._outboxes.get(target)) and failure != outbox.failure:
             outbox.failure = failure
             if failure:
-                _log.warn("{target} was not notified: {failure}", target=label(target), failure=failure)
+                _log.warn("{target} was not notified: {failure}", target=target.label, failure=failure)

@@ -22,7 +22,7 @@ from dfs.protocol.messages import ChunkCommit, NewUpload, Operation
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
 from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.mirror_targets import LeftOut, MirrorName, MirrorTarget, NewMirror, TargetWord
-from dfs.protocol.messages.notify import NotifyTarget
+from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
 from dfs.protocol.messages.sign_on import Provider
@@ -892,6 +892,13 @@ class ResealNotifyTarget:
 
     former: NotifyTarget
     target: NotifyTarget
+
+
+@record
+class NoteFailingTargets:
+    """Record the stored targets of problems and heartbeats whose last attempt has failed.  All others work."""
+
+    targets: Annotated[tuple[NotifyTarget, ...], AtMost(MAX_TARGETS)]
 
 
 # ---- the stored targets of mirrors

@@ -19,6 +19,7 @@
     user_keys.py           users' keys expire, and are sealed again after a rotation
     warnings.py            alarms about healing
     unclear_rights.py      for those warnings: rules and denials that keep a former meaning
+    failing_targets.py     for those warnings: webhooks, commands and heartbeats that keep failing
     feed_readers.py        alarms about mirrors, and about the targets of bucket notifications
     housekeeping.py        uploads expire, events are recorded
     clock.py               cluster time goes on; the wall time is recorded and checked

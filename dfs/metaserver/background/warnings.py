@@ -1,13 +1,14 @@
 """Raises the alarms about healing and about the machines.
 
 They cover chunks with a single copy and no place for another, stuck drains, servers that do not reach one another,
-replaced folders, folders that `dfs serve` cannot use, half moved buckets, lack of memory, split brain, and rights
-that keep a former meaning.
+replaced folders, folders that `dfs serve` cannot use, half moved buckets, lack of memory, split brain, targets of
+notifications that fail, and rights that keep a former meaning.
 """
 
 from collections.abc import Callable
 from functools import partial
 
+from dfs.metaserver.background import failing_targets
 from dfs.metaserver.background.unclear_rights import loose_public_rules, weak_denials, wide_rules
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import ProblemKind, ReportDisks
@@ -25,6 +26,7 @@ async def round(leader: Leader) -> bool:
     if leader.active:
         moves = {name: f"the bucket {name[:-1]} is half moved from {url}" for name, url in sources.items()}
         leader.services.alarms.replace(ProblemKind.HALF_MOVED, moves)
+        await failing_targets.watch(leader)
     return False
 
 
@@ -133,4 +135,4 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
 }
 """For each kind of alarm, the function that returns its messages by subject."""
 
-ALARMS = (*FINDERS, ProblemKind.HALF_MOVED, ProblemKind.WIDE_RULE)
+ALARMS = (*FINDERS, *failing_targets.ALARMS, ProblemKind.HALF_MOVED, ProblemKind.WIDE_RULE)

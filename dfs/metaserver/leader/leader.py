@@ -54,7 +54,7 @@ from dfs.metaserver.tables import conversions, expiry, import_notes, queries, sc
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
-from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
+from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, NotifyTarget, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import is_news
 from dfs.protocol.messages.policies import MAX_POLICIES
@@ -99,6 +99,8 @@ class Leader:
     :ivar verifications: replicas that nodes are asked to read again.
     :ivar salvage: lost chunks for whose stale replicas nodes are asked.
     :ivar machine_reports: by host, when its `dfs serve` last reported, and what.
+    :ivar failed_targets: the targets of problems and heartbeats whose last attempt has failed, once the gateway that
+        sends has told them.
     :ivar space_samples: those of the used space that are not in the tables yet.
     :ivar last_inherited_id: the file ids up to this one were issued or reserved before this leadership.
     :ivar max_files: with and without a name, while the tables have no space to grow.
@@ -147,6 +149,7 @@ class Leader:
         self.census = CensusTaker(services, self.now_ms, lambda: not self.disk_space.is_read_only)
         self.space_samples: deque[SpaceSample] = deque(maxlen=SPACE_HOURS)
         self.machine_reports: dict[str, tuple[float, ReportDisks]] = {}
+        self.failed_targets: set[NotifyTarget] | None = None
         self.mirror_machines = MirrorMachines(self.began)
         self.returning = ReturningSpace()
         self.max_files: int | None = None

@@ -26,6 +26,9 @@ SENDER_SILENCE = 15.0
 TEST_PATIENCE = 30.0
 """Seconds for which an unfinished test keeps one with another message waiting."""
 
+UNKNOWN_FAILURE = "the next attempt will show why"
+"""Stands for the reason of a failure after a restart.  The tables do not keep it, because it may quote a secret."""
+
 
 @record
 class _Sender:
@@ -39,9 +42,13 @@ class _Sender:
         """Whether this gateway has been sending.  It knows what was told, so it keeps its role under a new leader."""
         return bool(self.poll.deliveries)
 
-    def delivery(self, target: m.NotifyTarget) -> m.Delivery:
-        """The outcome of this gateway's last attempt to notify a target."""
-        return next((each for each in self.poll.deliveries if each.target == target), m.Delivery(target))
+    def delivery(self, target: m.NotifyTarget, has_failed: bool) -> m.Delivery:
+        """The outcome of this gateway's last attempt to notify a target.
+
+        :param has_failed: what the tables say.  It counts until the gateway reports on the target.
+        """
+        stored = m.Delivery(target, UNKNOWN_FAILURE if has_failed else "")
+        return next((each for each in self.poll.deliveries if each.target == target), stored)
 
 
 def _with_skipped(delivery: m.Delivery, progress: list[subscriptions.Progress], now_ms: int) -> m.Delivery:
@@ -133,8 +140,12 @@ class NotifyRequests:
         return m.Backlog(tuple(each.folder for each in found if each.target == request.target and each.waiting))
 
     async def poll(self, request: m.PollNotifications) -> m.Notifications:
-        self._leading()
-        return await self._polled(request)
+        leader = self._leading()
+        answer = await self._polled(request)
+        if answer.sender == request.gateway and request.deliveries:
+            failed = (each.target for each in request.deliveries if each.failure)
+            leader.failed_targets = {target for target in failed if not target.name}
+        return answer
 
     async def poll_without_leader(self, request: m.PollWithoutLeader) -> m.Notifications:
         return await self._polled(request.poll)
@@ -157,7 +168,10 @@ class NotifyRequests:
 
     def _notifications(self) -> m.Notifications:
         """List the targets with their deliveries, and name the sender."""
-        targets = map(self._keys.unseal_notify_target, self._services.machine.accounts.notify_targets)
-        deliveries = tuple(map(self._sender.delivery, targets))
+        accounts = self._services.machine.accounts
+        deliveries = tuple(
+            self._sender.delivery(self._keys.unseal_notify_target(stored), stored in accounts.failing_targets)
+            for stored in accounts.notify_targets
+        )
         owed = self._sender.poll.owed
         return m.Notifications(deliveries, self._sender_name(), self._test, self._tested, owed, self._message)

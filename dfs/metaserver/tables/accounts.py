@@ -25,6 +25,7 @@ class Accounts:
     """An immutable view of all accounts, which any thread may read.  The state machine replaces it after a change.
 
     :ivar notify_targets: the targets of notifications as they are stored, which is sealed like the users' keys.
+    :ivar failing_targets: those of them whose last attempt has failed, each with the cluster time of its first failure.
     :ivar sealed_by: the numbers of the cluster keys that are needed to open the users' keys.
     :ivar first_expiry_ms: the wall time at which the first of the users' keys ends; 0 if none does.
     """
@@ -38,6 +39,7 @@ class Accounts:
     policies: Mapping[str, NamedPolicy] = BUILT_IN
     groups: Mapping[str, Group] = field(factory=dict)
     notify_targets: tuple[NotifyTarget, ...] = ()
+    failing_targets: Mapping[NotifyTarget, int] = field(factory=dict)
     _users: dict[str, Principal] = field(factory=dict, init=False)
     _holders: dict[int, Principal] = field(factory=dict, init=False)
     sealed_by: frozenset[int] = field(init=False)
@@ -108,6 +110,7 @@ def ended_tokens(store: IKeyValueStore, key: int) -> tuple[int, ...]:
 
 def read_accounts(store: IKeyValueStore) -> Accounts:
     access = ACCESS.get(store) or AccessRecord()
+    notify = NOTIFY_TARGETS.get(store) or NotifyRecord()
     records = [AccountRecord(ADMIN), *(record for _, record in USERS.page(store, MAX_USERS + 1))]
     return Accounts(
         access.protected,
@@ -118,5 +121,6 @@ def read_accounts(store: IKeyValueStore) -> Accounts:
         access.at_rest,
         BUILT_IN | {policy.name: policy for _, policy in NAMED_POLICIES.page(store, MAX_NAMED_POLICIES)},
         {group.name: group for _, group in GROUPS.page(store, MAX_GROUPS)},
-        (NOTIFY_TARGETS.get(store) or NotifyRecord()).targets,
+        notify.targets,
+        {each.target: each.since_ms for each in notify.failing},
     )

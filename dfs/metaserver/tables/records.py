@@ -12,7 +12,7 @@ from attrs import define, fields
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10
+from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MessageText
 from dfs.protocol.lineage import RUNS_LIMIT, Run
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
@@ -22,7 +22,7 @@ from dfs.protocol.messages.forks import Epochs, Forks
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.mirror_targets import MirrorDetails, MirrorName
 from dfs.protocol.messages.mirrors import MAX_WHOLE_MIRRORS
-from dfs.protocol.messages.notify import ALL_TARGETS, NotifyTarget
+from dfs.protocol.messages.notify import ALL_TARGETS, MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
@@ -934,7 +934,16 @@ class SpaceRecord:
 
 
 @record
+class FailingTarget:
+    """A stored target of problems or heartbeats, and the cluster time since which every attempt has failed."""
+
+    target: NotifyTarget
+    since_ms: U64
+
+
+@record
 class NotifyRecord:
     """The targets that are notified of problems, and of the events of buckets."""
 
     targets: Annotated[tuple[NotifyTarget, ...], AtMost(ALL_TARGETS)] = ()
+    failing: Annotated[tuple[FailingTarget, ...], AtMost(MAX_TARGETS), Since(LEVEL_11)] = ()

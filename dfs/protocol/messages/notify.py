@@ -3,6 +3,7 @@ them.
 """
 
 from typing import Annotated
+lazy from urllib.parse import urlsplit
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
@@ -50,6 +51,18 @@ class NotifyTarget:
         if self.is_command:
             return "command"
         return "heartbeat" if self.is_heartbeat else "webhook"
+
+    @property
+    def host(self) -> str:
+        """The host and port of its URL, or "" for a command."""
+        return "" if self.is_command else urlsplit(self.text).netloc.rpartition("@")[2]
+
+    @property
+    def label(self) -> str:
+        """Its name for logs and alarms.  The rest of a URL or a command may be a secret."""
+        if self.is_command:
+            return "the command"
+        return f"the target {self.name}" if self.name else f"the {self.kind} at {self.host}"
 
 
 @record

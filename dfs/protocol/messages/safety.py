@@ -84,6 +84,8 @@ class ProblemKind(enum.StrEnum):
     MIRROR = "mirror"  # its name
     EVENTS_LATE = "events-late"  # the name of the target
     EVENTS_LOST = "events-lost"  # the top folder
+    NOTIFY_FAILS = "notify-fails"  # the host of the webhook; none for a command
+    HEARTBEAT_FAILS = "heartbeat-fails"  # the host of its URL
     WIDE_RULE = "wide-rule"  # "user NAME", "policy NAME" or "key ID"
     WEAK_DENY = "weak-deny"  # the top folder
     LOOSE_PUBLIC = "loose-public"  # the top folder

@@ -7,8 +7,10 @@ from dfs.client.errors import BadRequest
 from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.services import GatewayConfig, Services
+from dfs.metaserver.background import failing_targets
+from dfs.metaserver.requests.notify import UNKNOWN_FAILURE
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.records import NotifyRecord
+from dfs.metaserver.tables.records import FailingTarget, NotifyRecord
 from dfs.protocol.messages import Delivery, NotifyTarget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
@@ -237,7 +239,73 @@ class HeartbeatTests(NotifierCase):
         self.assertRaises(BadRequest, self.cluster.run, self.notify.add("true", command=True, heartbeat=True))
 
 
+class FailingTargetTests(NotifierCase):
+    """The targets in ``broken`` answer 500.  Only the gateway a runs."""
+
+    def setUp(self):
+        self.patch(failing_targets, "ALARM_AFTER_MS", 30_000)
+        self.broken = set()
+        super().setUp()
+        self.crash("b", "c")
+        self.cluster.run(self.notify.add(PING, heartbeat=True))
+
+    def deliver(self, target, fields):
+        return "it answered 500" if target.text in self.broken else super().deliver(target, fields)
+
+    def problems(self):
+        health = self.cluster.run(self.cluster.clients[0].files.monitor.health(counts=False))
+        return [(each.kind.value, each.subject) for each in health.problems]
+
+    def failures(self):
+        return [each.failure for each in self.cluster.run(self.notify.list()).deliveries]
+
+    @slow
+    def test_webhook(self):
+        """It is a problem after a while, and stays one across a restart of everything, until it takes a notice.  The
+        heartbeats stop meanwhile, so that the owner hears of it.
+        """
+        failing = [("notify-fails", "hook.invalid")]
+        self.broken = {HOOK}
+        self.cluster.run(self.notify.test())
+        self.world.run(10.0)
+        self.assertEqual(self.problems(), [])
+        self.world.run(40.0)
+        self.assertEqual(self.problems(), failing)
+
+        self.crash("a", *self.meta)
+        self.cluster.start()
+        self.cluster.run(self.cluster.wait_ready())
+        self.world.run(3.0)
+        self.assertEqual((self.failures(), self.problems()), ([UNKNOWN_FAILURE, ""], failing))
+        self.boot("a")
+        self.beats.clear()
+        for _ in range(10):
+            self.world.run(2.0)
+            self.assertEqual(self.problems(), failing)
+        self.assertEqual((self.failures(), self.beats), (["it answered 500", ""], []))
+
+        self.broken = set()
+        self.assertEqual(self.reported(), [("a", "began", "notify-fails"), ("a", "ended", "notify-fails")])
+        self.assertEqual((self.problems(), self.failures()), ([], ["", ""]))
+
+    @slow
+    def test_heartbeat(self):
+        """The webhook is told of a heartbeat that keeps failing.  That problem does not stop the heartbeats."""
+        self.broken = {PING}
+        self.assertEqual(self.reported(), [("a", "began", "heartbeat-fails")])
+        self.broken = set()
+        self.assertEqual(self.reported(), [("a", "ended", "heartbeat-fails")])
+
+
 class FormatTests(SynchronousTestCase):
+    def test_failing_targets(self):
+        """They follow all bytes of earlier releases."""
+        codec, hook = schema.NOTIFY_TARGETS.codec, NotifyTarget("h")
+        record = NotifyRecord((hook,), (FailingTarget(hook, 2),))
+        stored = "0100010001680000000000000000000100016800000000000000000000000000000002"
+        self.assertEqual(codec.encode(record).hex(), stored)
+        self.assertEqual(codec.decode(bytes.fromhex(stored)), record)
+
     def test_stored_targets(self):
         """Targets without a heartbeat are stored as before there were heartbeats."""
         codec, hook = schema.NOTIFY_TARGETS.codec, NotifyTarget("h")

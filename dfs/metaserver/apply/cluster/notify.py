@@ -1,9 +1,9 @@
 """The rule for the list of targets that are notified of problems, or of the events of buckets."""
 
-from dfs.metaserver.apply.commands import ResealNotifyTarget
+from dfs.metaserver.apply.commands import NoteFailingTargets, ResealNotifyTarget
 from dfs.metaserver.apply.files import subscriptions
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.records import NotifyRecord
+from dfs.metaserver.tables.records import FailingTarget, NotifyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import ChangeNotifyTarget, Done, NotifyTarget
@@ -14,7 +14,8 @@ def change_target(state: Transaction, command: ChangeNotifyTarget) -> Done:
     """Add or remove a notification target.  Adding one again keeps its position, and gives a named one its new URL and
     token.
     """
-    targets = (state.get(schema.NOTIFY_TARGETS) or NotifyRecord()).targets
+    record = state.get(schema.NOTIFY_TARGETS) or NotifyRecord()
+    targets = record.targets
     given = command.target
 
     def is_given(target: NotifyTarget) -> bool:
@@ -31,14 +32,30 @@ def change_target(state: Transaction, command: ChangeNotifyTarget) -> Done:
         if sum(bool(each.name) == bool(given.name) for each in targets) >= limit:
             raise BadRequest(f"there are {limit} targets already", "remove one with `dfs notify remove`")
         targets = (*targets, given)
-    state.put(schema.NOTIFY_TARGETS, NotifyRecord(targets))
+    failing = tuple(each for each in record.failing if each.target in targets)
+    state.put(schema.NOTIFY_TARGETS, NotifyRecord(targets, failing))
     return Done()
 
 
 def reseal(state: Transaction, command: ResealNotifyTarget) -> Done:
     """Store a target in a newer seal.  One that was removed or changed meanwhile stays so."""
-    targets = (state.get(schema.NOTIFY_TARGETS) or NotifyRecord()).targets
-    if command.former in targets:
-        resealed = (command.target if each == command.former else each for each in targets)
-        state.put(schema.NOTIFY_TARGETS, NotifyRecord(tuple(dict.fromkeys(resealed))))
+    record = state.get(schema.NOTIFY_TARGETS) or NotifyRecord()
+
+    def resealed(target: NotifyTarget) -> NotifyTarget:
+        return command.target if target == command.former else target
+
+    if command.former in record.targets:
+        targets = tuple(dict.fromkeys(map(resealed, record.targets)))
+        failing = tuple(FailingTarget(resealed(each.target), each.since_ms) for each in record.failing)
+        state.put(schema.NOTIFY_TARGETS, NotifyRecord(targets, failing))
+    return Done()
+
+
+def note_failing(state: Transaction, command: NoteFailingTargets) -> Done:
+    """Record which targets fail.  One that has failed before keeps its time."""
+    record = state.get(schema.NOTIFY_TARGETS) or NotifyRecord()
+    since = {each.target: each.since_ms for each in record.failing}
+    targets = (each for each in record.targets if each in command.targets)
+    failing = tuple(FailingTarget(each, since.get(each, state.head.time_ms)) for each in targets)
+    state.put(schema.NOTIFY_TARGETS, NotifyRecord(record.targets, failing))
     return Done()
