@@ -2,6 +2,10 @@
 
 A mark names the machine whose start last asked for the thing.  A start leaves the marks of the cluster's other machines
 alone, because their variables may differ.  A key has its mark in its ``origin``.  The other marks are notes.
+
+A key is revoked only if the environment has surely given it, and now gives another.  In two other cases programs may
+still need it, so it gets a mark for which the leader raises an alarm: when the environment names no key any more, and
+when the key is older than the marks.  `dfs user enable` confirms such a key, because it clears the origin.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -12,7 +16,14 @@ from attrs import evolve, frozen
 from dfs.client.api import Client
 from dfs.client.errors import PreconditionFailed
 from dfs.protocol.messages import KeyInfo, NotifyTarget, Public, PublicPolicy, Right, Rule
-from dfs.protocol.messages.imports import ENVIRONMENT_MARK, PUBLIC_NOTE, WEBHOOK_NOTE
+from dfs.protocol.messages.imports import (
+    DOUBTED_MARK,
+    ENVIRONMENT_MARK,
+    FORMER_MARK,
+    KEYS_NOTE,
+    PUBLIC_NOTE,
+    WEBHOOK_NOTE,
+)
 from dfs.protocol.messages.public import PublicBlock
 from dfs.protocol.messages.users import ADMIN
 
@@ -40,17 +51,28 @@ class Marks:
         """Mark this key of admin, and revoke those that earlier variables gave."""
         for key in (await client.users.get(ADMIN.name)).keys:
             if key.access_key == access_key:
-                await self._mark_key(client, key)
+                await _mark_key(client, key, self.own)
             elif self._may_take_back(key.terms.origin):
                 await client.users.revoke(ADMIN.name, key.number)
                 self.log(f"the access key {key.access_key} is revoked, because the environment names another one")
+        await self._doubt_older_keys(client)
 
-    async def _mark_key(self, client: Client, key: KeyInfo) -> None:
-        if key.terms.origin != self.own:
-            settings = await client.users.key_settings(key)
-            marked = evolve(settings, terms=evolve(settings.terms, origin=self.own))
-            with suppress(PreconditionFailed):  # a machine that starts at the same time has marked or replaced it
-                await client.users.change_key(ADMIN.name, key, marked)
+    async def _doubt_older_keys(self, client: Client) -> None:
+        """Mark the chosen keys of admin that have no origin, once for the cluster.  Up to 0.7.0 a key of the variables
+        got no mark, so it looks like one that was made by hand.
+        """
+        if await client.users.import_notes(KEYS_NOTE):
+            return
+        for key in (await client.users.get(ADMIN.name)).keys:
+            if key.access_key and not (key.terms.origin or key.terms.disabled):
+                await _mark_key(client, key, DOUBTED_MARK)
+        await client.users.set_import_note(f"{KEYS_NOTE}checked", self.own)
+
+    async def name_no_key(self, client: Client) -> None:
+        """Mark the keys of admin that earlier variables gave, for a start whose variables give none."""
+        for key in (await client.users.get(ADMIN.name)).keys:
+            if self._may_take_back(key.terms.origin):
+                await _mark_key(client, key, FORMER_MARK)
 
     async def keep_only_public(self, client: Client, buckets: Collection[str]) -> None:
         """Mark these public buckets, and make private those that earlier variables made public."""
@@ -90,6 +112,14 @@ class Marks:
                 self.log(f"the rules that sent the events of {folder} to the webhook {name} are removed")
         await client.notify.remove(NotifyTarget("", name=name))
         self.log(f"the webhook {name} is removed, because the environment no longer names it")
+
+
+async def _mark_key(client: Client, key: KeyInfo, origin: str) -> None:
+    if key.terms.origin != origin:
+        settings = await client.users.key_settings(key)
+        marked = evolve(settings, terms=evolve(settings.terms, origin=origin))
+        with suppress(PreconditionFailed):  # a machine that starts at the same time has marked or replaced it
+            await client.users.change_key(ADMIN.name, key, marked)
 
 
 async def is_public(client: Client, bucket: str) -> bool:

@@ -1,8 +1,8 @@
 """Creates a first S3 key, buckets and webhooks from the environment, for a container that nobody logs in to.
 
 The environment is applied at every start.  If it names anything, the start also takes back what earlier variables
-have opened (dfs.cli.environment_marks).  A start without any of the variables changes nothing, because a move from
-MinIO sets them only once.  MinIO's variables count where ours are not set.
+have opened (dfs.cli.environment_marks).  A start without any of the variables takes nothing back, because a move from
+MinIO sets them only once; status then asks about the key.  MinIO's variables count where ours are not set.
 """
 
 from collections.abc import Mapping
@@ -60,14 +60,17 @@ class FirstKey:
         try:
             if self.keys is not None:
                 await _provide_keys(admin, runtime, marks, *self.keys, self.padded)
-            if self:
-                async with connect(admin.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=admin) as client:
+            async with connect(admin.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=admin) as client:
+                if self.keys is None:
+                    await marks.name_no_key(client)
+                if self:
                     await marks.keep_only_public(client, [name for name, public in self.buckets.items() if public])
                     await marks.keep_only_webhooks(client, [target.name for target in self.webhooks])
                     await self._provide_buckets(client)
                     await self._provide_webhooks(client)
         except DFSError as error:
-            marks.log(f"cannot apply {', '.join(self.variables)}: {error.message}")
+            work = f"apply {', '.join(self.variables)}" if self else "look for the keys of earlier variables"
+            marks.log(f"cannot {work}: {error.message}")
             return error.advice is Advice.FAIL and not isinstance(error, Unavailable)
         return True
 

@@ -854,6 +854,8 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         return [_start_gateway(subject, layout)]
     if kind is ProblemKind.WEAK_DENY:
         return [_store_policy_again(subject[:-1])]
+    if kind is ProblemKind.UNNAMED_KEY:
+        return _settle_key(subject)
     if kind is ProblemKind.RETIRED_KEY:
         return [_renew_key(subject, layout)]
     if kind is ProblemKind.UNUSED_FOLDER:
@@ -863,6 +865,14 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         service = "" if layout.platform() else f"For a service, type `{remove}`."
         return [Advice(text, joined("That changes nothing in the folder.", service))]
     return [CURES[kind]] if kind in CURES else []
+
+
+def _settle_key(access_key: str) -> list[Advice]:
+    key = f"--key={access_key}"
+    return [
+        Advice("If no program needs this key, revoke it.", commands=(("dfs", "user", "revoke", "admin", key),)),
+        Advice("Or confirm that it stays.", commands=(("dfs", "user", "enable", "admin", key),)),
+    ]
 
 
 def _store_policy_again(bucket: str) -> Advice:

@@ -40,7 +40,15 @@ OF_ONE_SERVER = (
     Kind.SLOW_DISK,
 )  # fmt: skip
 """The alarms after which an owner asks whether files are lost, and whose sentence cannot tell."""
-OF_NO_DISK = (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE, Kind.NOTIFY_FAILS, Kind.HEARTBEAT_FAILS)
+OF_NO_DISK = (
+    Kind.MIRROR,
+    Kind.GATEWAY,
+    Kind.PROVIDER,
+    Kind.EVENTS_LATE,
+    Kind.NOTIFY_FAILS,
+    Kind.HEARTBEAT_FAILS,
+    Kind.UNNAMED_KEY,
+)
 """The alarms whose subject is no disk, even if a disk has the same name."""
 
 FOR_CAUSE = {

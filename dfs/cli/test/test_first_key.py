@@ -1,7 +1,9 @@
 """The first S3 key, as the environment gives it."""
 
+import io
 import json
 import os
+import sys
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
@@ -10,6 +12,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli import minio_environment as minio
+from dfs.cli.admin import user
 from dfs.cli.environment_marks import Marks
 from dfs.cli.errors import UsageError
 from dfs.cli.first_key import FirstKey, from_environment
@@ -17,7 +20,7 @@ from dfs.cli.parse import parse
 from dfs.client.api import connect
 from dfs.client.backup.restore.users import UserRestore, lacking_keys
 from dfs.client.iam.public import exact_public
-from dfs.protocol.messages import ADMIN, EventRule, KeyInfo, KeyTerms, Right, SavedKey, UserTerms
+from dfs.protocol.messages import ADMIN, EventRule, KeyInfo, KeyTerms, ProblemKind, Right, SavedKey, UserTerms
 from dfs.protocol.messages.imports import ENVIRONMENT_MARK
 from dfs.protocol.security.backup_keys import SavedAccount, SavedUsers
 from dfs.protocol.security.logins import signing_key
@@ -99,6 +102,47 @@ class ChangedVariablesTests(SynchronousTestCase):
         self.assertEqual(self.start(self.SECOND), ({"by-hand", "owner"}, {"site/"}, {"own"}))
         self.assertEqual([rule.target for rule in self.do(self.fs.notify.rules("media/"))], ["own"])
         self.assertIn("minioadmin", self.lines[0])
+
+    def unnamed(self):
+        """The problems of status, by their subjects.  Each is about a key."""
+        self.cluster.world.run(3.0)
+        problems = self.do(self.fs.monitor.health(counts=False)).problems
+        self.assertLessEqual({each.kind for each in problems}, {ProblemKind.UNNAMED_KEY})
+        return {each.subject: each for each in problems}
+
+    def follow(self, advice):
+        (words,) = advice.commands
+        self.assertEqual(self.do(user.user(self.fs, parse(words[1:]))), 0)
+
+    @slow
+    def test_key_of_an_older_release(self):
+        """A key without a mark is a problem once the variables name another, until it is revoked or confirmed.  One
+        that is made by hand later is none.
+        """
+        self.patch(sys, "stdout", io.StringIO())
+        for name in "minioadmin", "needed":
+            self.do(self.fs.users.new_key("admin", s3_keys=(name, "an old secret")))
+        self.start({})
+        self.assertEqual(self.unnamed(), {})
+
+        self.assertEqual(self.start(self.SECOND)[0], {"minioadmin", "needed", "owner"})
+        problems = self.unnamed()
+        self.assertEqual(set(problems), {"minioadmin", "needed"})
+        self.follow(problems["minioadmin"].advice[0])
+        self.follow(problems["needed"].advice[1])
+
+        self.do(self.fs.users.new_key("admin", s3_keys=("by-hand", "another secret")))
+        self.assertEqual((self.start(self.SECOND)[0], self.unnamed()), ({"needed", "owner", "by-hand"}, {}))
+
+    @slow
+    def test_variables_are_gone(self):
+        """Their key goes on working, and is a problem until they name it again or name another."""
+        self.start(self.FIRST)
+        self.start({}, "b", ["a"])
+        self.assertEqual(self.unnamed(), {})
+        for variables, keys in (self.FIRST, {"minioadmin"}), (self.SECOND, {"owner"}):
+            self.assertEqual((self.start({})[0], set(self.unnamed())), ({"minioadmin"}, {"minioadmin"}))
+            self.assertEqual((self.start(variables)[0], self.unnamed()), (keys, {}))
 
     @slow
     def test_rest_of_policy(self):

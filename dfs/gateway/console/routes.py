@@ -49,6 +49,7 @@ NAMING = (
     ProblemKind.WIDE_RULE,
     ProblemKind.WEAK_DENY,
     ProblemKind.LOOSE_PUBLIC,
+    ProblemKind.UNNAMED_KEY,
     ProblemKind.OTHER,
 )
 """The kinds whose subjects may tell of a folder or a user."""

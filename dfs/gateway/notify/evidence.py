@@ -62,7 +62,7 @@ class Evidence:
                 return True
             case ProblemKind.EVENTS_LATE | ProblemKind.EVENTS_LOST:
                 return True
-            case ProblemKind.NOTIFY_FAILS | ProblemKind.HEARTBEAT_FAILS:
+            case ProblemKind.NOTIFY_FAILS | ProblemKind.HEARTBEAT_FAILS | ProblemKind.UNNAMED_KEY:
                 return True
             case ProblemKind.UNKNOWN_PROXY | ProblemKind.UPLOADS_WAIT | ProblemKind.NOT_STORED:
                 return True

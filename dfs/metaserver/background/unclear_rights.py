@@ -15,7 +15,9 @@ from dfs.metaserver.tables.bucket_denials import BucketDenials
 from dfs.metaserver.tables.quoting import quoted
 from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages import NamedPolicy, Rule
+from dfs.protocol.messages.imports import DOUBTED_MARK, FORMER_MARK
 from dfs.protocol.messages.permits import is_policy_name, policy_of_key
+from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.rights.rules import right_names, rule_of, show_rule
 from dfs.protocol.security.logins import access_key_id
 
@@ -72,6 +74,16 @@ def _message(holder: str, words: list[str], rules: Sequence[Rule], cure: str = "
     if len(message.encode()) > MAX_MESSAGE_TEXT or not message.isprintable():
         return f"{found}; give all the rules again with `dfs user {shlex.join(words)} --allow`"
     return message
+
+
+def unnamed_keys(accounts: Accounts) -> dict[str, str]:
+    """The alarms of the chosen keys of admin that a start has found missing from its variables, by access key."""
+    keys = (key.info for key in accounts.by_name[ADMIN.name].keys if not key.info.terms.disabled)
+    unnamed = (key.access_key for key in keys if key.terms.origin in (FORMER_MARK, DOUBTED_MARK))
+    return {
+        key: f"the access key {key} still has the rights of admin, although no variable of `dfs serve` names it"
+        for key in islice(unnamed, MAX_SHOWN)
+    }
 
 
 def weak_denials(denials: BucketDenials) -> dict[str, str]:

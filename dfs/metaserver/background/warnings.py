@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 
 from dfs.metaserver.background import failing_targets
-from dfs.metaserver.background.unclear_rights import loose_public_rules, weak_denials, wide_rules
+from dfs.metaserver.background.unclear_rights import loose_public_rules, unnamed_keys, weak_denials, wide_rules
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import ProblemKind, ReportDisks
 from dfs.protocol.values import NodeState
@@ -22,6 +22,8 @@ async def round(leader: Leader) -> bool:
         leader.services.alarms.replace(kind, find(leader))
     rules = wide_rules(leader.services.machine.accounts)
     leader.services.alarms.replace(ProblemKind.WIDE_RULE, rules, dict.fromkeys(rules, ""))  # they may name any folder
+    keys = unnamed_keys(leader.services.machine.accounts)
+    leader.services.alarms.replace(ProblemKind.UNNAMED_KEY, keys, dict.fromkeys(keys, ""))  # no user learns the name
     sources = await leader.half_moved.read_stale()
     if leader.active:
         moves = {name: f"the bucket {name[:-1]} is half moved from {url}" for name, url in sources.items()}
@@ -135,4 +137,4 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
 }
 """For each kind of alarm, the function that returns its messages by subject."""
 
-ALARMS = (*FINDERS, *failing_targets.ALARMS, ProblemKind.HALF_MOVED, ProblemKind.WIDE_RULE)
+ALARMS = (*FINDERS, ProblemKind.UNNAMED_KEY, *failing_targets.ALARMS, ProblemKind.HALF_MOVED, ProblemKind.WIDE_RULE)

@@ -18,6 +18,12 @@ WEBHOOK_NOTE = "environment webhook "
 has made that public, or has added that (dfs.cli.environment_marks)."""
 ENVIRONMENT_MARK = "environment of "
 """With the name of a machine behind it, the value of those notes, and the origin of a key that the environment gave."""
+FORMER_MARK = f"{ENVIRONMENT_MARK}an earlier start"
+"""The origin of a key that the environment gave, and names no more.  Any start that names another key revokes it."""
+DOUBTED_MARK = "perhaps an earlier environment"
+"""The origin of a chosen key of admin that is older than the marks, and that the environment does not name."""
+KEYS_NOTE = "environment keys "
+"""With ``checked`` behind it, the subject of the note that a start has looked for such keys."""
 
 NoteSubject = Annotated[str, Text(512)]
 

@@ -86,6 +86,7 @@ class ProblemKind(enum.StrEnum):
     EVENTS_LOST = "events-lost"  # the top folder
     NOTIFY_FAILS = "notify-fails"  # the host of the webhook; none for a command
     HEARTBEAT_FAILS = "heartbeat-fails"  # the host of its URL
+    UNNAMED_KEY = "unnamed-key"  # the access key of admin that the variables of `dfs serve` do not name
     WIDE_RULE = "wide-rule"  # "user NAME", "policy NAME" or "key ID"
     WEAK_DENY = "weak-deny"  # the top folder
     LOOSE_PUBLIC = "loose-public"  # the top folder
