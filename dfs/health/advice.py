@@ -41,6 +41,11 @@ SECOND_LOGIN = "second.login"  # as doc/backups.md calls it
 GROWTH_PAGE = "#/growth"
 COUNTS_AGAIN = "dfs uses the data there again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
+WITHOUT_RECORD = (
+    "if `dfs status` says that no file is lost without this disk, erase the disk, and dfs fills it again. "
+    "Otherwise keep the disk as it is, and see `dfs manual something-is-wrong`"
+)
+"""What to do with a disk that has files and no usable record.  It may hold their only copies."""
 FIND_UNREADABLE = Advice(
     "See which files are affected.",
     "Keep every missing or failed disk. If you can, mount it again: that may make the files readable.",

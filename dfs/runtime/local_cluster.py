@@ -17,6 +17,9 @@ CLUSTER_FILE = "cluster.toml"
 
 KEY_FILE = "cluster.key"
 
+ROTATION_SUFFIX = ".tmp"
+"""Of the draft with which `dfs key` replaces a key or a login.  `dfs serve` may meanwhile write one with ".new"."""
+
 
 def read_cluster_file(folder: str) -> dict[str, Any] | None:
     """Read the cluster.toml in ``folder``, or return None if there is none.  Blocks; raises SettingError."""

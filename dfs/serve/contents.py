@@ -19,6 +19,7 @@ from dfs.disk.interfaces import Space
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.small_files import read_file
 from dfs.disk.watermarks import LOG_WATERMARK, watermarks_of
+from dfs.health.advice import WITHOUT_RECORD
 from dfs.metaserver.damaged_tables import was_damaged
 from dfs.metaserver.lineage_file import has_log_or_tables
 from dfs.protocol.errors import DFSError, Forbidden
@@ -127,6 +128,8 @@ def read_folder(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | N
     except DiskError as error:
         cure = f": {_take_over(path)}" if error.errno == errno.EACCES else ""
         return FolderContents(path, problem=f"cannot be read: {error.reason}{cure}")
+    except records.DamagedRecord:
+        return FolderContents(path, problem=f"has a {DISK_FILE} that is damaged: {WITHOUT_RECORD}")
     except ValueError as error:
         return FolderContents(path, problem=f"has a {DISK_FILE} that {error}")
 
@@ -273,7 +276,7 @@ def _why_unusable(folder: Folder, names: set[str]) -> str:
     if f"{DISK_FILE}.new" in names:  # an earlier start was cut short
         strangers -= {f"{name}{end}" for name in (*RECORD_FILES, *KEY_FILES, ADMIN_FILE) for end in ("", ".new")}
     if CHUNKS in strangers and KEY_FILE in strangers:
-        return f"has lost its {DISK_FILE}: {records.KEEP}"
+        return f"has lost its {DISK_FILE}: {WITHOUT_RECORD}"
     hidden = os.path.join(path, BESIDE_MINIO)
     if BESIDE_MINIO in strangers:
         return f"has a folder of dfs in it: use {hidden} instead"

@@ -20,7 +20,6 @@ from typing import Any
 
 from attrs import asdict, field, frozen
 
-from dfs.client.admin.keys import ROTATION_SUFFIX
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import is_sealed
@@ -28,7 +27,7 @@ from dfs.disk.small_files import both, erasing, read_file, write_both, write_dra
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.disk_names import DISK_FILE, is_metadata_disk, member_name
-from dfs.runtime.local_cluster import KEY_FILE
+from dfs.runtime.local_cluster import KEY_FILE, ROTATION_SUFFIX
 
 VERSION = 3
 RECORD_FILES = both(DISK_FILE)
@@ -36,12 +35,6 @@ KEY_FILES = both(KEY_FILE)
 UNKNOWN_EPOCH = -1
 STORED_AS = {"config": "notes"}
 """The fields of a record that have another name in the file."""
-
-KEEP = (
-    "if `dfs status` says that no file is lost without this disk, erase the disk, and dfs fills it again. "
-    "Otherwise keep the disk as it is, and see `dfs manual something-is-wrong`"
-)
-"""What to do with a disk that has files and no usable record. It may hold their only copies."""
 
 
 @frozen
@@ -137,18 +130,21 @@ def encode(record: DiskRecord) -> bytes:
     return json.dumps({**fields, "checksum": _checksum(fields)}, indent=1).encode() + b"\n"
 
 
+class DamagedRecord(ValueError):
+    """A disk.json cannot be parsed, or fails its checksum."""
+
+
 def decode(content: bytes) -> DiskRecord:
-    """Parse and verify the content of a disk.json.  Version 1 has no checksum. Raises ValueError with the end of a
-    message that begins with the file's name.
+    """Parse and verify the content of a disk.json.  Version 1 has no checksum. Raises DamagedRecord.  For an
+    unknown version it raises ValueError, with the end of a message that begins with the file's name.
     """
-    damaged = ValueError(f"is damaged: {KEEP}")
     try:
         fields = json.loads(content)
         checksum = fields.pop("checksum", None)
         if checksum != _checksum(fields):
             needs_checksum = checksum is not None or fields["version"] in (2, VERSION)
             if needs_checksum:
-                raise damaged
+                raise DamagedRecord
         version = fields.pop("version")
         if version not in (1, 2, VERSION):
             raise ValueError(f"has version {version}: upgrade dfs on this machine")
@@ -163,7 +159,7 @@ def decode(content: bytes) -> DiskRecord:
         disks = {name: KnownDisk(**each) for name, each in config.pop("disks").items()}
         return DiskRecord(config=MachineConfig(disks, **config), **fields)
     except json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError:
-        raise damaged from None
+        raise DamagedRecord from None
 
 
 def write_files(files: IDisk, root: str, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:

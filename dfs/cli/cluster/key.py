@@ -14,7 +14,7 @@ from dfs.cli.connect import cluster_key, key_login, meta_addresses
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.client import logins
-from dfs.client.admin.keys import ROTATION_SUFFIX, KeyState, Rotation
+from dfs.client.admin.keys import KeyState, Rotation
 from dfs.client.errors import LocalFileError
 from dfs.client.logins import Login
 from dfs.disk.errors import DiskError
@@ -23,6 +23,7 @@ from dfs.protocol.security.keys import replace_file, write_key_file
 from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.protocol.security.sealing import sealed_content
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import ROTATION_SUFFIX
 from dfs.runtime.options import META, PATIENCE
 from dfs.runtime.owners import copy_access
 from dfs.runtime.settings import Settings

@@ -22,9 +22,9 @@ from dfs.protocol.security.keys import KeyRing, key_file_text, new_cluster_key, 
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import Role
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import ROTATION_SUFFIX
 
 POLL_INTERVAL = 0.25
-ROTATION_SUFFIX = ".tmp"  # not ".new", with which `dfs serve` may update the same key file meanwhile
 
 
 @frozen
