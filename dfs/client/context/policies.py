@@ -14,10 +14,7 @@ NO_POLICY = FolderPolicy("", None)
 
 
 class Policies:
-    """A cache of the redundancy policies of the folders that a client writes to.
-
-    :ivar fast_shards: whether new shards get fast hashes, by the latest answer.
-    """
+    """A cache of the redundancy policies of the folders that a client writes to."""
 
     def __init__(
         self, seconds: Callable[[], float], ask: Callable[[object, type[FolderPolicy]], Awaitable[FolderPolicy]]
@@ -26,7 +23,6 @@ class Policies:
         self._ask = ask
         self._known: dict[str, tuple[float, FolderPolicy]] = {}
         self._asking = Lock()
-        self.fast_shards = False
 
     async def copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
         """The number of copies for a new file, and a FileSpec that says who chose it if the cluster would guess that
@@ -58,7 +54,6 @@ class Policies:
         until, answer = self._known.get(folder, (-1.0, NO_POLICY))
         if until < self._seconds():
             answer = await self._ask(GetPolicy(folder), FolderPolicy)
-            self.fast_shards = answer.fast_shards
             if len(self._known) >= MAX_CACHED_FOLDERS:
                 self.forget()
             self._known[folder] = self._seconds() + POLICY_TTL, answer

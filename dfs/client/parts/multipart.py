@@ -107,7 +107,7 @@ class Multipart:
         )
         usual_copies, _ = await self._context.policies.copies(upload.name, None)
         if upload.replication == usual_copies:  # else only the leader's placement can tell whether the part is coded
-            options = await with_reserved_part(self._context, options)
+            options = with_reserved_part(self._context, options)
         result = await upload_any(self._requests, source, options.with_properties(properties), progress)
         if answers:
             return Part(number, result.file_id, result.size, answers[0].created_ms, answers[0].properties)

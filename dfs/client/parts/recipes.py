@@ -47,7 +47,7 @@ async def store_recipes(requests: SharedRequests, name: str) -> None:
             data = recipe_codec.encode(recipe)
             key = PartKey(recipe.file.file_id, 0, recipe.first_row, hashlib.sha256(data).digest())
             options = UploadOptions(name, MIN_CHUNK_SIZE, recipe.file.replication, 1, False, part=key)
-            await upload_any(requests, data, await with_reserved_part(requests.context, options))
+            await upload_any(requests, data, with_reserved_part(requests.context, options))
             if recipe.first_row + len(recipe.rows) == recipe.count:
                 return
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from dfs.client.context import Context
 from dfs.client.small.batch import BegunUpload, put_batch
-from dfs.client.upload.stripe import Shard, fast_hashes, put_at_all
+from dfs.client.upload.stripe import Shard, put_at_all
 from dfs.codec.record import record
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import InternalError
@@ -91,6 +91,5 @@ def _commit(file: CodedPut, outcomes: Sequence[ChunkOutcome]) -> CommitShards | 
         for shard, outcome in zip(file.shards, outcomes, strict=True)
     )
     place = (begun.file_id, 0, begun.generation)
-    fast = fast_hashes(file.shards)  # every leader that takes batches of shards knows these
-    chunk = CodedCommit(*place, whole.length, whole.sha256, begun.placement.scheme, written, fast)
+    chunk = CodedCommit(*place, whole.length, whole.sha256, begun.placement.scheme, written)
     return CommitShards(chunk, tuple([each.receipt for each in outcomes if each.receipt]))

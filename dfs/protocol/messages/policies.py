@@ -26,8 +26,8 @@ class FolderPolicy:
     """The redundancy policy that applies to a top folder.  ``folder`` is where the policy is set: "" if it is the
     default.  Without a policy stored files stay as they are, and new ones get three copies.  ``is_behind`` tells a
     writer of level 5 that many chunks wait for their conversion, so that it codes even short ones itself.
-    ``large_chunk`` is the chunk size for long files, or 0 for the usual ones.  With ``fast_shards`` a writer gives each
-    shard a fast hash in place of a SHA-256.  With ``reserves_parts`` a NewUpload may have a ``part``.
+    ``large_chunk`` is the chunk size for long files, or 0 for the usual ones.  ``fast_shards`` and ``reserves_parts``
+    are set for writers of 0.8.0, which still ask for them.
     """
 
     folder: Name

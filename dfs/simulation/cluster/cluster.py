@@ -22,12 +22,10 @@ from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.server import ChunkServer
 from dfs.client.admin.keys import KeyState, Rotation
 from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
-from dfs.client.context.policies import Policies
 from dfs.disk.interfaces import IDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.interfaces import PROTOCOL_VERSIONS
-from dfs.protocol.messages import FolderPolicy
 from dfs.protocol.redundancy import LARGE_CODED_CHUNK
 from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key_file
 from dfs.protocol.security.logins import admin_login
@@ -38,6 +36,7 @@ from dfs.simulation.cluster.disk_view import clone, peek, write_file
 from dfs.simulation.cluster.growing_tables import growing
 from dfs.simulation.cluster.inspection import chunk_server_states, leads, raft_term
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
+from dfs.simulation.cluster.older_shards import CompletingCaller, OlderShards
 from dfs.simulation.history.metadata import MetadataHistory, RecordedCaller, RecordedReads
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import SimulatedHost, World
@@ -65,7 +64,7 @@ class ClusterSettings:
     :ivar scrubs_tables: the members do so six times in a ``scrub_period``, so that most runs see a pass.
     :ivar capacity: of each server's disk.
     :ivar short_circuit: the servers count as one process, and the clients as programs on its machine.
-    :ivar fast_shards: if False, clients at first store shards with a SHA-256, as older releases did.
+    :ivar older_shards: clients at first store shards with a SHA-256, as older releases did.
     """
 
     meta_nodes: int = 3
@@ -105,7 +104,7 @@ class ClusterSettings:
     scrubs_tables: bool = True
     capacity: int = 1 << 40
     short_circuit: bool = False
-    fast_shards: bool = True
+    older_shards: bool = False
 
 
 class HostDown(Exception):
@@ -144,18 +143,11 @@ class ClusterClient:
         caller: Any = RecordedCaller(context.caller, *watcher)
         reads: Any = context.any_member and RecordedReads(context.any_member, *watcher)
         context = evolve(context, caller=caller, any_member=reads)
-        if not cluster.fast_shards:
-            self._write_older_shards(context.policies)
+        if cluster.older_shards:
+            shards: Any = OlderShards(context.runtime.threads, lambda: cluster.older_shards)
+            caller = CompletingCaller(caller, shards)
+            context = evolve(context, caller=caller, runtime=evolve(context.runtime, threads=shards))
         return Client(context)  # anew, for its parts keep the context
-
-    def _write_older_shards(self, policies: Policies) -> None:
-        """Hide from the client that new shards are fast ones, until the cluster's ``fast_shards`` is set."""
-        ask = policies._ask
-
-        async def ask_older_leader(request: object, answer: type[FolderPolicy]) -> FolderPolicy:
-            return evolve(await ask(request, answer), fast_shards=self.cluster.fast_shards)
-
-        policies._ask = ask_older_leader
 
     def open(self) -> None:
         """Start the client program again, after its machine went down or to clear its memory."""
@@ -251,7 +243,7 @@ class SimulatedCluster:
         self.world = world
         self._site = site
         self.settings = settings if settings is not None else ClusterSettings()
-        self.fast_shards = self.settings.fast_shards
+        self.older_shards = self.settings.older_shards
         self.first_key = key = new_cluster_key(entropy_of(world, site))
         self.login = admin_login(key)
         self.cluster_id = cluster_id_of(key)

@@ -6,14 +6,13 @@ from collections.abc import Iterable
 from attrs import evolve
 
 from dfs.client.api import Client
-from dfs.client.context.policies import POLICY_TTL
 from dfs.protocol.digests import is_fast
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
 from dfs.simulation.scenarios.coding import CHUNK, SIX, converted, findings
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
 SCRUB = 10.0  # seconds for a pass
-UPGRADED = evolve(SIX, fast_shards=False)
+UPGRADED = evolve(SIX, older_shards=True)
 
 
 async def kinds(client: Client, name: str) -> set[bool]:
@@ -54,8 +53,7 @@ async def both_kinds(env: Environment) -> None:
     """A cluster has shards of an older release.  Older and newer files are scrubbed, rebuilt and converted."""
     _, client = await warmed(env)
     await env.put("d/before", CHUNK + 70_001)
-    env.cluster.fast_shards = True
-    await env.sleep(POLICY_TTL)
+    env.cluster.older_shards = False
     await put_all(env, client, [MEDIUM, 2 * CHUNK], "d/after/")
     for name in env.stored:
         check(await kinds(client, name) == {"after" in name}, f"{name} has shards of the wrong kind")

@@ -49,7 +49,7 @@ def _plan_of(seed: int) -> Plan:
     settings = evolve(settings, has_holes=Dice(World(seed).random("holes")).chance(0.75))
     settings = evolve(settings, convert_above=Dice(World(seed).random("store growth")).pick([0] * 6 + [30, 100]))
     settings = evolve(settings, short_circuit=Dice(World(seed).random("short ways")).chance(0.4))
-    settings = evolve(settings, fast_shards=Dice(World(seed).random("fast shards")).chance(0.6))
+    settings = evolve(settings, older_shards=not Dice(World(seed).random("fast shards")).chance(0.6))
     if changers:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
     plan = evolve(plan, past_changers=Dice(World(seed).random("history")).pick([0, 0, 2]))

@@ -21,8 +21,8 @@ async def change_schemes(client: ClusterClient, dice: Dice, is_active: Callable[
     while is_active():
         await _set(client, dice.pick(SCHEMES), dice.pick(["", "", "", *FOLDERS]))
         await client.cluster.sleep(dice.pick([0.3, 2.0, 5.0]))
-        if not client.cluster.settings.fast_shards and dice.chance(0.2):
-            client.cluster.fast_shards = True
+        if client.cluster.settings.older_shards and dice.chance(0.2):
+            client.cluster.older_shards = False
 
 
 async def settle_scheme(client: ClusterClient) -> None:
