@@ -16,7 +16,6 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
     commands    completes the `dfs serve` commands of advice for a machine
     backups     whether one bucket is backed up, and how one mirror is doing
     mirror_status   how far a mirror lags, as the status and the Python API give it
-    mirror_targets  the address and the flags in a mirror's report, for the command that restores from it
     outages     the problem of a `dfs serve` that serves nothing, for each cause
     verdict     the headline and its detail
     words       numbers and lists in sentences

@@ -22,7 +22,6 @@ from dfs.health.capacity import fitting, machine_sizes, small_machines, tables_l
 from dfs.health.facts import Facts
 from dfs.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
 from dfs.health.mirror_status import MirrorStatus
-from dfs.health.mirror_targets import address_of
 from dfs.health.words import count, joined, listed, scheme_name, sentence_of
 from dfs.protocol.messages.mirrors import ALL_BUCKETS
 from dfs.protocol.messages.nodes import RepairObstacle
@@ -990,7 +989,7 @@ def _better_scheme(facts: Facts) -> list[Advice]:
 def repair_copy(mirrors: Iterable[MirrorStatus]) -> Iterator[Advice]:
     """The advice for each of these mirrors whose test has found damage at the target."""
     for mirror in (each for each in mirrors if each.test_problem):
-        address = address_of(mirror.target)
+        address = mirror.target_address
         flags = tuple("--to" if word == "--from" else word for word in mirror.target_flags)
         text = "Check the whole backup, and repair it."
         if mirror.is_stored:
@@ -1005,13 +1004,13 @@ def repair_copy(mirrors: Iterable[MirrorStatus]) -> Iterator[Advice]:
 def restore_lost(mirrors: Iterable[MirrorStatus]) -> tuple[Advice, ...]:
     """The advice to bring unreadable files back from these mirrors, if one has a copy."""
     usable = [each for each in mirrors if each.copied_up_to_ms is not None]
-    usable = [each for each in usable if each.is_stored or address_of(each.target)]
+    usable = [each for each in usable if each.is_stored or each.target_address]
     whole = [each for each in usable if each.folder == ALL_BUCKETS]
     whole.sort(key=lambda each: bool(each.left_out))
     reason = "This command replaces only the files that cannot be read, and verifies their checksums."
     lines = []
     for mirror in (whole[:1] or usable)[:MAX_COMMANDS]:
-        address = mirror.name if mirror.is_stored else address_of(mirror.target)
+        address = mirror.name if mirror.is_stored else mirror.target_address
         flags = () if mirror.is_stored else mirror.target_flags
         if address.startswith("dfs:") and "--from" not in flags:  # the mirror runs at the second site
             flags = ("--from", SECOND_LOGIN)

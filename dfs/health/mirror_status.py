@@ -19,6 +19,7 @@ class MirrorStatus:
     :ivar held_deletes: how many deletes wait for :meth:`Mirrors.confirm`.
     :ivar problem: why the last round failed, or "".
     :ivar keeps_past: whether the target has snapshots, a window or versions.  None if that is not known.
+    :ivar target_address: that target as a command takes it, or "".
     :ivar target_flags: the words by which a command reaches the target, such as ``--profile`` and its name.
     :ivar is_stored: the cluster keeps the target, and `dfs serve` on ``machine`` runs the mirror.
     :ivar is_encrypted: the files are encrypted for the stored target.
@@ -50,3 +51,4 @@ class MirrorStatus:
     tested_ms: int | None = None
     test_problem: str = ""
     shares_disk: bool = False
+    target_address: str = ""

@@ -24,6 +24,7 @@ Each imports only those below it.  Beside these layers are::
     digests        the hashes of chunks, shards and inventories
     metadata_backup_file  the file format of a backup of the metadata
     lineage        whether one state of the metadata descends from another
+    reported_target  the target in a mirror's report, and its stored form
     tally          counts of what the changes in a lineage have done
     messages_*     the import paths of version 0.1
 

@@ -25,9 +25,9 @@ from dfs.health.assessment import assess, unreachable
 from dfs.health.capacity import room_sentences
 from dfs.health.facts import are_awaited
 from dfs.health.layout import Disk, Layout, Starter
-from dfs.health.mirror_targets import is_outside_dfs
 from dfs.health.words import joined, repair_need, rounded
 from dfs.protocol.messages import ALL_BUCKETS, RepairObstacle, ServeOutage
+from dfs.protocol.reported_target import is_outside_dfs
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.service_unit import service_home

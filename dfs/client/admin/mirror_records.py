@@ -9,11 +9,11 @@ from dfs.client.folders import under
 from dfs.client.names import check_name
 from dfs.client.past.history import milliseconds
 from dfs.health.mirror_status import MirrorStatus
-from dfs.health.mirror_targets import title_and_flags
 from dfs.health.words import count
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Unavailable
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, MIRROR_NAME
+from dfs.protocol.reported_target import ReportedTarget
 lazy from dfs.protocol.security.backup_keys import BackupKey, chosen_key
 
 ALARM_AFTER = DEFAULT_ALARM_MS / 1000
@@ -27,7 +27,7 @@ DISK_WORDS: dict[m.RemovableState, Any] = {
 def status_of(found: m.MirrorLag) -> MirrorStatus:
     mirror = found.mirror
     report = found.mirror.report
-    target, target_flags = title_and_flags(report.target)
+    target = ReportedTarget.decode(report.target)
     details = found.details
     stored = details.target
     lag_ms = found.lag_ms or 0
@@ -43,7 +43,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         mirror.name,
         mirror.folder,
         mirror.user,
-        target or (stored.address if stored and details.machine else ""),
+        target.title or (stored.address if stored and details.machine else ""),
         state,
         lag_ms / 1000,
         mirror.alarm_ms / 1000,
@@ -52,15 +52,16 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         report.held_deletes,
         report.problem,
         report.keeps_past,
-        target_flags,
+        target.flags,
         is_stored=stored is not None,
         is_encrypted=stored is not None and stored.is_encrypted,
         machine=details.machine,
         left_out=details.left_out,
-        disk=DISK_WORDS.get(details.disk) if target.startswith("/") and not details.shares_disk else None,
+        disk=DISK_WORDS.get(details.disk) if target.title.startswith("/") and not details.shares_disk else None,
         tested_ms=details.test.at_ms if details.test else None,
         test_problem=_finding(details.test),
         shares_disk=details.shares_disk,
+        target_address=target.address,
     )
 
 

@@ -28,7 +28,8 @@ from dfs.client.results import CheckResult, Mismatch
 from dfs.client.sync.compare import BATCH_NAMES, Change, Step, stored_listing
 from dfs.client.sync.observer import SyncObserver
 from dfs.protocol.messages import BackupTest, Mirror, MirrorStep
-from dfs.protocol.messages.mirrors import RESTORED, split_target, waiting
+from dfs.protocol.messages.mirrors import RESTORED, waiting
+from dfs.protocol.reported_target import ReportedTarget
 from dfs.runtime.errors import CommandFailed
 
 
@@ -121,14 +122,14 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
         if repair and mirror.doubted == RESTORED:
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
         async with open_location(await with_key_of(setup, client, name), target) as location:
-            cluster, title = await check_apart(client, mirror, location, setup.observer)
+            cluster, reached = await check_apart(client, mirror, location, setup.observer)
             await check_turn(location, client, name)
             if (state := await location.load()) is None:
                 raise FileNotFound(f"no mirror has written to {location.title}", "check the target")
             check_owner(state, cluster, mirror, location)
             if repair:
                 await check_descent(client, name, state)
-            is_own_target = split_target(title)[0] == split_target(mirror.report.target)[0]
+            is_own_target = reached.title == ReportedTarget.decode(mirror.report.target).title
             damage = Damage() if setup.transfer.checksum and is_own_target else None
             if mirror.is_whole:
                 counts = await _check_buckets(setup, client, cluster, name, location, repair, damage)

@@ -14,8 +14,8 @@ from dfs.client.names import check_name
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import BUCKET, S3, SCHEME, ServiceKeys, TransferOptions
 from dfs.client.sync.route import Budget, RateLimit
-from dfs.health.mirror_targets import with_flags
 from dfs.protocol.messages import MirrorTarget, TargetSecrets
+from dfs.protocol.reported_target import ReportedTarget
 from dfs.protocol.security.mirror_keys import MirrorKey
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
@@ -75,11 +75,10 @@ class Setup:
             opened = await client.mirrors.open_target(name)
         return self.with_stored(opened.target, opened.secrets), opened.target.address
 
-    def reported(self, title: str) -> str:
-        """A target's title as the mirror reports it: with the flags by which a restore reaches it."""
+    def reported(self, title: str) -> ReportedTarget:
+        """A target as the mirror reports it: with the settings by which a restore reaches it."""
         endpoint = re.sub("(?<=//)[^/]*@", "", self.transfer.endpoint_url or "")  # without a password
-        flags = {"--profile": self.transfer.profile, "--endpoint-url": endpoint, "--from": self.copy_login_file}
-        return with_flags(title, flags)
+        return ReportedTarget(title, self.transfer.profile or "", endpoint, self.copy_login_file or "")
 
     def route_budget(self) -> Budget:
         return self.budget or Budget(self.transfer)

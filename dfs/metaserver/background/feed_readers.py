@@ -13,6 +13,7 @@ from dfs.metaserver.tables.subscriptions import Progress
 from dfs.protocol.messages import ProblemKind, RemovableState
 from dfs.protocol.messages.events import LOSS_SHOWN_MS
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, RESTORED, MirrorLag, waiting
+from dfs.protocol.reported_target import is_outside_dfs
 from dfs.runtime.units import format_duration
 
 LATE_MS = 300_000  # that events may wait for their target
@@ -58,7 +59,7 @@ def _unsafe(found: MirrorLag) -> str:
     name = found.mirror.name
     report = found.mirror.report
     details = found.details
-    if report.target.startswith(("s3://", "/")) and not (details.is_encrypted or details.accepts_plain):
+    if is_outside_dfs(report.target) and not (details.is_encrypted or details.accepts_plain):
         return (
             f"the backup {name} is not encrypted, so whoever holds its target can read every file. "
             "Add an encrypted one with `dfs mirror add NAME --all --to TARGET`, and then remove this one. "

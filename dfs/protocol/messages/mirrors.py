@@ -294,9 +294,3 @@ class Unprotected:
 
     buckets: Annotated[tuple[Usage, ...], AtMost(MAX_UNPROTECTED)]
     is_cut: bool
-
-
-def split_target(target: str) -> tuple[str, str]:
-    """Split the target of a report, ``TITLE (with FLAGS)``, into its two parts.  Flags that were cut off are ""."""
-    title, mark, rest = target.partition(" (with --")
-    return title, f"--{rest[:-1]}" if mark and rest.endswith(")") else ""

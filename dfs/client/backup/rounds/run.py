@@ -30,6 +30,7 @@ from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.route import RateLimit
 from dfs.health.words import shell_word
 from dfs.protocol.messages import MAX_MIRROR_TEXT, Mirror, MirrorReport, MirrorStep
+from dfs.protocol.reported_target import ReportedTarget
 from dfs.runtime.concurrency import after, gather, pause
 from dfs.runtime.errors import CommandFailed, UsageError
 from dfs.runtime.timeout import wait_at_most
@@ -46,9 +47,9 @@ TAKE_OVER = "choose another target; to overwrite this one, run the command once 
 
 async def check_apart(
     client: BaseClient, mirror: Mirror, location: Location, observer: SyncObserver
-) -> tuple[str, str]:
+) -> tuple[str, ReportedTarget]:
     """Raises UsageError if the target lies within the mirrored folder.  Returns the id of the source cluster, and the
-    title of the target.
+    target as the mirror reports it.
     """
     cluster = (await client.status()).cluster_id.hex()
     site = await location.site()
@@ -90,7 +91,8 @@ class Runner:
         self._takes_over = options.take_over
         self._confirmed = 0  # the confirmation that the last round has seen
         self._announced = 0, ""  # the last round for which the state got a position of the source, and that position
-        self._cluster = self._target = ""
+        self._cluster = ""
+        self._target = ReportedTarget()
         self._backoff = self._round_at = self._retry_at = self._retry_after = 0.0
         self._unkept_at = inf  # when a snapshot of the last changes will be due at the latest
         self._gave_way_at = -inf
@@ -108,7 +110,7 @@ class Runner:
                 async with self._setup.folder_cluster() as client:
                     return await self._with_source(client)
             except DFSError as error:
-                if self._options.once or (isinstance(error, PermissionDenied) and not self._target):
+                if self._options.once or (isinstance(error, PermissionDenied) and not self._target.title):
                     raise
                 self._observer.problem(error, "; ".join(filter(None, (error.hint, "the mirror keeps trying"))))
                 if isinstance(error, DiskAway):
@@ -124,7 +126,8 @@ class Runner:
         mirror = (await self._find(client))[0]
         await client.mirrors.move(mirror, self._number, MirrorStep.REPORT)  # may this user run it?
         await safeguards.check_encryption(client, self._options, self._setup.stored is not None)
-        self._target = self._target or self._setup.reported(under(self._options.target))
+        if not self._target.title:
+            self._target = self._setup.reported(under(self._options.target))
         try:
             setup = await with_key_of(self._setup, client, mirror.name)
             self._encrypts_since = mirror.added if setup.key else 0
@@ -177,7 +180,7 @@ class Runner:
         """Whether the mirror last ran to this target.  A single run to another one may be a typing error, which is no
         problem of the mirror.
         """
-        return f"{mirror.report.target} ".startswith(f"{under(self._options.target)} ")
+        return ReportedTarget.decode(mirror.report.target).address == under(self._options.target)
 
     async def _rounds(self, client: BaseClient, location: Location) -> RoundResult:
         # The target's position may be too old to compare.  Its stamps tell then, but only before a round's snapshot.
@@ -451,7 +454,7 @@ class Runner:
         return is_spaced and self._pace.allows_snapshot(mirror) and not self._options.once
 
     async def _report(self, client: BaseClient, mirror: Mirror, step: MirrorStep, **changes: Any) -> Mirror:
-        report: MirrorReport = evolve(mirror.report, target=cut_text(self._target), **changes)
+        report: MirrorReport = evolve(mirror.report, target=cut_text(self._target.encode()), **changes)
         try:
             return await client.mirrors.move(mirror, self._number, step, report)
         except PreconditionFailed as error:

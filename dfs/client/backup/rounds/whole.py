@@ -209,7 +209,7 @@ class MirrorRunner(Runner):
         """Whether the cluster's report on the mirror is outdated: it shows another target, or a problem that may have
         ended.
         """
-        return whole.report.target != cut_text(self._target) or bool(whole.report.problem)
+        return whole.report.target != cut_text(self._target.encode()) or bool(whole.report.problem)
 
     async def _finish(
         self, client: BaseClient, whole: Mirror, location: Location, state: State, is_in_step: bool, due: set[str]

@@ -11,7 +11,7 @@ from dfs.client.backup.target.locations import FolderLocation, Location
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest, FileNotFound, PermissionDenied
 from dfs.client.sync.bucket import UNSUPPORTED, Bucket, Refused
-from dfs.health.mirror_targets import is_outside_dfs
+from dfs.protocol.reported_target import is_outside_dfs
 from dfs.runtime.errors import UsageError
 
 HISTORY_DAYS = 30

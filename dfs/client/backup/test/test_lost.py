@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.admin.fsck import fsck
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
+from dfs.client.admin.mirror_records import status_of
 from dfs.client.backup.test.test_rounds import MirrorCase
 from dfs.client.backup.test.test_whole import WholeCase
 from dfs.client.download.chunk_map import ChunkMap
@@ -19,8 +20,8 @@ from dfs.client.sync.test.services import AMAZON
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
 from dfs.health.advice import restore_lost
 from dfs.health.mirror_status import MirrorStatus
-from dfs.health.mirror_targets import title_and_flags
 from dfs.protocol import messages as m
+from dfs.protocol.messages import Mirror, MirrorLag, MirrorReport
 from dfs.protocol.values import ETAG, TAG, LockMode, Properties
 from dfs.simulation.mirror.losses import lose
 
@@ -209,8 +210,8 @@ class AdviceTests(SynchronousTestCase):
             "s3://b/ at h (with --force --all)": "s3://b/ --lost",
         }
         for target, words in cases.items():
-            title, flags = title_and_flags(target)
-            (advice,) = restore_lost([MirrorStatus("m", "*", "", title, "current", 0, 900, 1, 0, 0, "", None, flags)])
+            mirror = Mirror("m", "*", "", 900_000, 1, position=2, report=MirrorReport(target))
+            (advice,) = restore_lost([status_of(MirrorLag(mirror, None))])
             self.assertEqual(advice.lines(), [f"dfs mirror restore {words}"])
         self.assertEqual(
             restore_lost([MirrorStatus("m", "*", "", "", "first round", 0, 900, None, 0, 0, "", None)]), ()
