@@ -47,7 +47,7 @@ from dfs.metaserver.damaged_tables import TablesHang, note_damage, open_machine
 from dfs.metaserver.database import Database
 from dfs.metaserver.requests.service import MetaService
 from dfs.metaserver.services import Services
-from dfs.metaserver.startup import FolderGone, OtherFolder, Removed, fatal_message, is_foreseen, lock_folder
+from dfs.metaserver.startup import FolderGone, OtherFolder, Removed, exit_cause, fatal_message, is_foreseen, lock_folder
 from dfs.protocol.connecting.listen import ServerFactory, server_factory
 from dfs.protocol.counters import CountedService
 from dfs.protocol.errors import DFSError
@@ -63,6 +63,7 @@ from dfs.runtime.disk_names import disk_of, is_witness
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.listening import server_endpoint
+from dfs.runtime.supervisor import ExitCause
 from dfs.runtime.timeout import deadline
 
 _log = Logger()
@@ -81,6 +82,7 @@ class MetaServer(Service):
     """One metadata server, as a Twisted service that starts and stops all its parts in order.
 
     :param on_fatal: called once with a message when the server cannot start or go on; the process should end.
+    :ivar exit_cause: goes with that message.
 
     :ivar ready: fires once it serves; fails with what the start failed with.
     :ivar is_damaged: it has ended because of its tables, which another start replaces.
@@ -100,6 +102,7 @@ class MetaServer(Service):
         self._runtime = runtime
         self._disk = disk
         self._on_fatal = on_fatal
+        self.exit_cause = ExitCause.OTHER
         self._failed = False
         self._starting: Deferred[None] | None = None
         self._watching: Deferred[None] | None = None
@@ -438,7 +441,8 @@ class MetaServer(Service):
         message = fatal_message(self.config.node, self.config.folder, failure)
         if not is_foreseen(failure):
             _log.failure("{node} failed", failure, node=self.config.node)
-        _log.critical("{sentence}", sentence=message, cause=failure.value)
+        self.exit_cause = exit_cause(failure.value)
+        Logger(namespace=self.exit_cause.logger_name).critical("{sentence}", sentence=message, cause=failure.value)
         self._end_leadership()
         if self._factory is not None:
             self._factory.stop()

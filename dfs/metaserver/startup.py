@@ -25,9 +25,10 @@ from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongClust
 from dfs.raft.storage.identity import Identity, check_identity, check_members
 from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import open_storage
+from dfs.runtime.daemon import UnusableFolder
 from dfs.runtime.disk_names import disk_of
 from dfs.runtime.errors import SettingError
-from dfs.runtime.supervisor import OTHERS_GO_ON, OTHERS_PUT_BACK
+from dfs.runtime.supervisor import ExitCause
 
 
 class Removed(Exception):
@@ -47,13 +48,14 @@ NO_COPY = (
     "for `dfs serve --recover` if that may lose changes; without `dfs serve`, see `dfs manual by-hand messages`"
 )
 REPLACING = "`dfs manual by-hand remove-or-replace-a-metadata-server`"
+OTHERS_GO_ON = f"any other members go on without it; see {REPLACING}"
 REBOOT = "check the disk; unless you replace that, reboot the machine before this server can start again"
 
 #: First match wins: the class, and what to do about it.
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (Removed, "its folder cannot be used again; to rejoin, give it a new name and an empty folder"),
     (OtherFolder, f"mount its disk and start it again; if the folder is lost, see {REPLACING}"),
-    (OtherHistory, f"{OTHERS_PUT_BACK}; keep its folder, and see `dfs status`"),
+    (OtherHistory, "the other members were put back to an older state; keep its folder, and see `dfs status`"),
     (FolderGone, f"mount its disk and start the server again; if the folder is lost, see {REPLACING}"),
     (CannotListenError, "stop the program that uses the port, or with twistd choose another --listen"),
     (Locked, "stop it, or choose another folder"),
@@ -63,9 +65,9 @@ ADVICE: tuple[tuple[type[BaseException], str], ...] = (
         "check that this is the right disk, and with twistd check --key-file, --node-id, --peers and --data",
     ),
     (NoSpace, "free some room on its disk"),
-    (StorageCorrupt, f"{OTHERS_GO_ON}; see {REPLACING}"),
+    (StorageCorrupt, OTHERS_GO_ON),
     (StorageFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
-    (MarkerLost, f"{OTHERS_GO_ON}; see {REPLACING}"),
+    (MarkerLost, OTHERS_GO_ON),
     (TablesLost, NO_COPY),
     (StoreCorrupt, "check the disk; its next start replaces the tables, or says what to do"),
     (StoreFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
@@ -83,6 +85,20 @@ def is_foreseen(failure: Failure) -> bool:
 def _is_failed_sync(error: BaseException | None) -> bool:
     """Whether a failed sync caused this error.  Its mark refuses every start until a reboot."""
     return error is not None and (isinstance(error, SyncFailed) or _is_failed_sync(error.__cause__))
+
+
+def exit_cause(error: BaseException | None) -> ExitCause:
+    """Classify a fatal error for the server's supervisor."""
+    if _is_failed_sync(error):  # a reboot may cure it
+        return ExitCause.OTHER
+    match error:
+        case Removed():
+            return ExitCause.REMOVED
+        case OtherHistory():
+            return ExitCause.OTHER_HISTORY
+        case StorageCorrupt() | MarkerLost():
+            return ExitCause.DAMAGED_FOLDER
+    return ExitCause.OTHER
 
 
 def fatal_message(node: str, folder: str, failure: Failure, happens: str = "stops") -> str:
@@ -131,8 +147,9 @@ def check_folder(config: MetaConfig, disk: IDisk) -> None:
                     convert_at_start(config, machine)
         finally:
             lock.release()
-    except DiskError, RaftError, StoreError:
-        raise SettingError(fatal_message(config.node, config.folder, Failure(), "cannot start")) from None
+    except (DiskError, RaftError, StoreError) as error:
+        message = fatal_message(config.node, config.folder, Failure(), "cannot start")
+        raise UnusableFolder(message, exit_cause(error)) from None
 
 
 def _check_foreign(disk: IDisk, folder: str) -> None:

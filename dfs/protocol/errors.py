@@ -303,6 +303,12 @@ class FileTooLarge(NoSpace):
     advice = Advice.FAIL
 
 
+class NodeRemoved(Forbidden):
+    """The folder of this chunk server belongs to a node that was removed from the cluster.  From level 11 on."""
+
+    code = 46
+
+
 class NoRoute(Disconnected):
     """No route leads to the peer's host.  It travels as Disconnected."""
 
@@ -328,4 +334,6 @@ def error_of(code: int, message: str, hint: str = "", nodes: tuple[str, ...] = (
         cls = TooManyParts
     elif cls is Unavailable and hint.startswith("ask again"):
         cls = NotReady
+    elif cls is Forbidden and message.endswith("belongs to a node that was removed"):  # from a leader of 0.8.0
+        cls = NodeRemoved
     return cls(message, hint, nodes, leader)

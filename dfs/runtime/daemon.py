@@ -25,6 +25,7 @@ from dfs.runtime.logging import choose_log
 from dfs.runtime.options import LOG_FORMAT, SHARED
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Setting, Settings, resolve
+from dfs.runtime.supervisor import ExitCause
 
 _log = Logger()
 
@@ -120,17 +121,28 @@ def exit_now() -> None:
 MAX_NODE_NAME = 255
 
 
+class UnusableFolder(SettingError):
+    """A server cannot open its data folder."""
+
+    def __init__(self, message: str, exit_cause: ExitCause) -> None:
+        super().__init__(message)
+        self.exit_cause = exit_cause
+
+
 class DaemonOptions(usage.Options):
     """The base class for a twistd plugin's options.  A mistake gives one line on standard error and exit code 1, where
     twistd would print a page of usage and exit with 0.  Subclasses set ``program`` and implement :meth:`check`.
     """
 
     program = ""
+    exit_cause = ExitCause.OTHER  # of a start that was refused
 
     def parseOptions(self, options: Any = None) -> None:
         try:
             super().parseOptions(options)  # type: ignore[no-untyped-call]
         except (usage.UsageError, SettingError) as error:
+            if isinstance(error, UnusableFolder):
+                self.exit_cause = error.exit_cause
             raise SystemExit(f"{self.program}: {error}") from None
         except CommandFailed as failure:
             raise SystemExit(f"{self.program}: {failure.message}; {failure.hint}") from None

@@ -2,23 +2,29 @@
 
 import signal
 from collections.abc import Callable, Iterable
+from enum import Enum
 from typing import Protocol
 
 from attrs import define, frozen
-
-REMOVED = ("it was removed from the cluster", "belongs to a node that was removed")
-"""Parts of the exit message of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node
-remove`."""
-
-OTHERS_PUT_BACK = "the other members were put back to an older state"
-OTHERS_GO_ON = "any other members go on without it"
-UNUSABLE_FOLDER = (OTHERS_PUT_BACK, OTHERS_GO_ON)
-"""Parts of the exit message of a metadata server whose folder can never follow the present leader."""
 
 FIRST_DELAY = 1.0
 MAX_DELAY = 30.0
 STEADY_AFTER = 10.0
 """Seconds that a server must run until its next end counts as a first one."""
+
+
+class ExitCause(Enum):
+    """Why a server has ended, where its supervisor must act on that.  The exit message is only for people."""
+
+    OTHER = "other"
+    REMOVED = "removed"  # by `dfs meta remove` or `dfs node remove`
+    OTHER_HISTORY = "other-history"  # the other members were put back to an older state than this one's
+    DAMAGED_FOLDER = "damaged-folder"  # this member cannot mend it, and the others go on without it
+
+    @property
+    def logger_name(self) -> str:
+        """The logger of the exit message.  By this name `dfs cluster` learns the cause from a daemon's log."""
+        return f"dfs.exit.{self.value}"
 
 
 @frozen

@@ -7,6 +7,8 @@ from typing import Protocol
 
 from attrs import define
 
+from dfs.runtime.supervisor import ExitCause
+
 MIRROR = "dfs-mirror"
 
 FURTHER_GATEWAY = "gateway."
@@ -21,7 +23,7 @@ EXIT_TIMEOUT = 50.0
 
 @define
 class Start:
-    """One run of a server, from its start to its end.  ``exit_message`` says why it has ended.
+    """One run of a server, from its start to its end.  ``exit_message`` and ``exit_cause`` say why it has ended.
 
     :ivar host: the name of the process that runs it.
     :ivar is_stopping: its host has received the order to stop it.
@@ -35,6 +37,7 @@ class Start:
     has_ended: bool = False
     exit_message: str = ""
     lacked_memory: bool = False
+    exit_cause: ExitCause = ExitCause.OTHER
 
 
 class ILauncher(Protocol):

@@ -11,7 +11,7 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.disk_names import CHUNKS, DISK_FILE, METADATA
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
-from dfs.runtime.supervisor import OTHERS_PUT_BACK, REMOVED, STEADY_AFTER, UNUSABLE_FOLDER, Ending, Supervisor
+from dfs.runtime.supervisor import STEADY_AFTER, Ending, ExitCause, Supervisor
 from dfs.serve import network
 from dfs.serve.disk import Disk
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, STOP_TIMEOUT, IKeyFile, ILauncher, Start
@@ -103,12 +103,16 @@ class Running:
         is_disk_gone = disk is not None and not disk.is_present
 
         # Such a member answers the leader once at each start.  It would never be silent long enough to be replaced.
-        is_outvoted = OTHERS_PUT_BACK in self.latest.exit_message and self.has_leader()
+        is_outvoted = self.exit_cause is ExitCause.OTHER_HISTORY and self.has_leader()
         return Ending(self.latest.exit_message, is_final=self.is_removed or is_disk_gone or is_outvoted)
 
     @property
+    def exit_cause(self) -> ExitCause:
+        return self.latest.exit_cause if self.latest else ExitCause.OTHER
+
+    @property
     def is_removed(self) -> bool:
-        return self.latest is not None and any(text in self.latest.exit_message for text in REMOVED)
+        return self.exit_cause is ExitCause.REMOVED
 
     @property
     def failure(self) -> str:
@@ -236,7 +240,9 @@ class Servers:
 
     def has_unusable_folder(self, member: str) -> bool:
         """Whether this member has ended because its folder is damaged, or has another history than the leader."""
-        return any(text in self.exit_message(member) for text in UNUSABLE_FOLDER)
+        running = self._running.get(member)
+        causes = ExitCause.DAMAGED_FOLDER, ExitCause.OTHER_HISTORY
+        return running is not None and running.has_ended and running.exit_cause in causes
 
     def exit_message(self, name: str) -> str:
         """Why a server does not run, or "" if it does."""

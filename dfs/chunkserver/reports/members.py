@@ -20,6 +20,7 @@ from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import GetMembers, MemberInfo, Members, ReportStopping
 from dfs.protocol.values import Purpose
 from dfs.runtime.periodic import Ticker
+from dfs.runtime.supervisor import ExitCause
 
 _log = Logger()
 
@@ -47,7 +48,7 @@ class Reporters:
 
     :param addresses: the metadata servers as the flags name them.
     :param leader: whom to ask who the members are.
-    :param refused: called with a message when metadata refuses this server for good.
+    :param refused: called with a message and the cause when metadata refuses this server for good.
     """
 
     def __init__(
@@ -56,7 +57,7 @@ class Reporters:
         identity: Identity,
         addresses: tuple[str, ...],
         leader: LeaderCaller,
-        refused: Callable[[str], None],
+        refused: Callable[[str, ExitCause], None],
     ) -> None:
         self._status = status
         self._identity = identity
@@ -190,9 +191,9 @@ class Reporters:
         contact.reporter.stop()
         contact.link.stopService()
 
-    def _refused(self, message: str) -> None:
+    def _refused(self, message: str, cause: ExitCause = ExitCause.OTHER) -> None:
         self._ticker.stop()
-        self._on_refusal(message)
+        self._on_refusal(message, cause)
 
     def _turned_away(self, address: str, error: DFSError) -> None:
         """Handle a metadata server that refuses the connection.  If all do and none ever accepted us, key or addresses

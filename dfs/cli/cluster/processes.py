@@ -16,11 +16,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.errors import CommandFailed
 from dfs.runtime.local_cluster import is_free
-from dfs.runtime.supervisor import REMOVED
+from dfs.runtime.supervisor import ExitCause
 
 LOG_TAIL = 64 << 10
 PIDFD_SEND_SIGNAL = 424  # numbers of Linux system calls
@@ -175,26 +176,33 @@ def started(node: Node, process: subprocess.Popen[bytes], timeout: float) -> Non
         )
 
 
-def exit_message(node: Node) -> str:
-    """Return the critical message that the node's latest process has left in its log, or "" if there is none."""
+class LogEntry(NamedTuple):
+    logger: str = ""
+    message: str = ""
+
+
+def exit_entry(node: Node) -> LogEntry:
+    """Return the critical entry that the node's latest process has left in its log, or an empty one."""
     try:
         with open(node.log, "rb") as file:
             file.seek(max(0, os.fstat(file.fileno()).st_size - LOG_TAIL))
             lines = file.read().decode(errors="replace").splitlines()
     except OSError:
-        return ""
+        return LogEntry()
     below: list[str] = []  # the further lines of an entry, from its last one upwards
     for line in reversed(lines):
         if "starting up." in line:
-            return ""
+            return LogEntry()
         if "#critical] " in line:
-            return _with_error(line.partition("#critical] ")[2], reversed(below))
+            head, _, message = line.partition("#critical] ")
+            return LogEntry(head.rpartition("[")[2], _with_error(message, reversed(below)))
         if '"level": "critical"' in line:
             with contextlib.suppress(ValueError, KeyError, TypeError):
                 entry = json.loads(line)
-                return _with_error(str(entry["message"]), str(entry.get("traceback", "")).splitlines())
+                traceback = str(entry.get("traceback", "")).splitlines()
+                return LogEntry(str(entry.get("logger", "")), _with_error(str(entry["message"]), traceback))
         below = [*below, line] if line.startswith("\t") else []
-    return ""
+    return LogEntry()
 
 
 def _with_error(message: str, traceback: Iterable[str]) -> str:
@@ -205,8 +213,9 @@ def _with_error(message: str, traceback: Iterable[str]) -> str:
 
 def died(node: Node) -> CommandFailed:
     """Return the error for a node whose process ended while it started."""
-    message = exit_message(node) or _silent_end(node)
-    is_removed = any(word in message for word in REMOVED)
+    entry = exit_entry(node)
+    message = entry.message or _silent_end(node)
+    is_removed = entry.logger == ExitCause.REMOVED.logger_name
     hint = (
         f"take it off this list too: `dfs cluster remove {shlex.quote(node.name)}`" if is_removed else f"see {node.log}"
     )

@@ -41,6 +41,7 @@ from dfs.runtime.logging import format_json
 from dfs.runtime.periodic import Ticker
 from dfs.runtime.reactors import Loop, SharedReactor
 from dfs.runtime.real import serving_runtime
+from dfs.runtime.supervisor import ExitCause
 from dfs.runtime.threads import PoolThreads, owner_of
 from dfs.serve.launching import MIRROR, STOP_TIMEOUT
 
@@ -111,7 +112,7 @@ class HostedServer:
 
     :param on_stopped: called when it has stopped in order, or has taken too long for that.
     :param on_hang: called when it has ended and one of its threads never will.
-    :ivar exit_message: why it stops.
+    :ivar exit_message, exit_cause: why it stops.
     """
 
     def __init__(
@@ -125,6 +126,7 @@ class HostedServer:
         self.name: str = order["name"]
         self.is_gateway = order.get("plugin") == "dfs-s3"
         self.exit_message = ""
+        self.exit_cause = ExitCause.OTHER
         self.has_failed = False
         self.hangs = False
         self.reactor: Any = SharedReactor(loop)
@@ -139,8 +141,9 @@ class HostedServer:
     async def start(self) -> None:
         """Run a plugin as `twistd --nodaemon` does, without twistd's search for plugins and its files."""
         plugin = import_module((PLUGINS | RARE_PLUGINS)[self._order["plugin"]])
+        options = plugin.Options()
         try:
-            options = await self.threads.run(self._check, plugin.Options())
+            await self.threads.run(self._check, options)
             if self.exit_message:
                 return
             runtime = serving_runtime(self.reactor, self.threads)
@@ -151,7 +154,9 @@ class HostedServer:
             self.members_moved(self._members)
             service.startService()
         except SystemExit as refusal:
-            self.fail(str(refusal.code).removeprefix(f"{self._order['plugin']}: "))
+            message = str(refusal.code).removeprefix(f"{self._order['plugin']}: ")
+            self.stop(message, getattr(options, "exit_cause", ExitCause.OTHER))
+            self.has_failed = True
         except Exception as error:  # noqa: BLE001 - the other servers go on
             _log.failure("the start failed")
             self.fail(f"{type(error).__name__}: {error}")
@@ -174,24 +179,24 @@ class HostedServer:
         """The descriptors of a gateway's ports."""
         return [port.fileno() for port in self._service.ports] if self.is_gateway and self._service else []
 
-    def _check(self, options: Any) -> Any:
+    def _check(self, options: Any) -> None:
         """Parse the server's arguments, and check that it can start.  Blocks.  Raises SystemExit with a message."""
         if (required := self._order["requires"]) and not os.path.exists(required):
             raise SystemExit(f"{required} is missing")
         options.parseOptions(self._order["arguments"])
         options.try_start()
-        return options
 
     def fail(self, message: str) -> None:
         self.has_failed = True
-        self.stop(message.removeprefix(f"{self.name} stops: "))
+        self.stop(message.removeprefix(f"{self.name} stops: "), getattr(self._service, "exit_cause", ExitCause.OTHER))
         if getattr(self._service, "hangs", False):
             self.hangs = True
             self._on_hang()
 
-    def stop(self, message: str) -> None:
+    def stop(self, message: str, cause: ExitCause = ExitCause.OTHER) -> None:
         if not self.exit_message:
             self.exit_message = message[:MAX_MESSAGE]
+            self.exit_cause = cause
             self.reactor.callLater(STOP_TIMEOUT, self._give_up)
             self.reactor.callLater(0, self._stop)
 
@@ -316,7 +321,7 @@ class Host:
             self._reactor.callLater(RELEASE_TIMEOUT / 10, self._leave_when_alone, latest)
             return
         for server in self._servers.values():
-            self._report(server=server.number, reason=server.exit_message)
+            self._report(server=server.number, reason=server.exit_message, cause=server.exit_cause.value)
         self._leave()
 
     def _stopped(self, server: HostedServer) -> None:
@@ -336,7 +341,8 @@ class Host:
 
     def _forget(self, server: HostedServer) -> None:
         del self._servers[server.number], self._releases[server]
-        self._report(server=server.number, words=server.exit_message, has_failed=server.has_failed)
+        cause = server.exit_cause.value
+        self._report(server=server.number, words=server.exit_message, cause=cause, has_failed=server.has_failed)
         self._reactor.callLater(1.0, gc.collect)  # frees its memory, and closes connections that it had paused
 
     def _leave(self) -> NoReturn:

@@ -37,6 +37,7 @@ from dfs.cli.serve.ports import MAX_DESCRIPTORS, GatewayPorts
 from dfs.runtime.capacity import memory_kills, usable_cores, usable_memory
 from dfs.runtime.hangup import handle_hangup, survive_hangup
 from dfs.runtime.memory import use_one_arena
+from dfs.runtime.supervisor import ExitCause
 from dfs.runtime.units import format_size
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, Start
 from dfs.serve.members import VOTERS
@@ -252,6 +253,8 @@ class Launcher:
             return
         for number in [report["server"]] if "server" in report else list(link.starts):
             link.starts[number].is_stopping = True
+            if "cause" in report:
+                link.starts[number].exit_cause = ExitCause(report["cause"])
             if "reason" in report:
                 link.starts[number].exit_message = report["reason"]
             if "words" in report:

@@ -15,7 +15,7 @@ from typing import Any
 
 from attrs import evolve
 from twisted.internet.defer import Deferred
-from twisted.logger import LogLevel, textFileLogObserver
+from twisted.logger import Logger, LogLevel, textFileLogObserver
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -25,7 +25,7 @@ from dfs.cli.cluster import change as changing
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster import lifecycle
 from dfs.cli.cluster.lifecycle import alone, changed_settings, lay_out, start_nodes, wait_serving
-from dfs.cli.cluster.processes import command_line, died, exit_message, running_pid, signal_and_wait, started
+from dfs.cli.cluster.processes import command_line, died, exit_entry, running_pid, signal_and_wait, started
 from dfs.cli.connect import meta_addresses, settings_of
 from dfs.cli.errors import CommandFailed
 from dfs.cli.main import call
@@ -37,6 +37,7 @@ from dfs.protocol.values import cluster_id_of
 from dfs.runtime.local_cluster import is_free
 from dfs.runtime.logging import json_observer
 from dfs.runtime.options import META
+from dfs.runtime.supervisor import ExitCause
 
 SLOW_TO_DIE = """
 import socket, sys
@@ -371,26 +372,30 @@ class CommandTests(ClusterCase):
     def test_last_words(self) -> None:
         """What a node said when it stopped is told where its process is missed; what an earlier process said is not."""
         node = self.written().named("meta-1")
-        self.assertEqual(exit_message(node), "")
+        self.assertEqual(exit_entry(node).message, "")
         os.makedirs(node.folder)
         log = Path(node.log)
         start = "2026-01-01T00:00:00+0000 [twisted.scripts._twistd_unix.UnixAppLogger#info] twistd 26 starting up.\n"
         words = "2026-01-01T00:00:01+0000 [dfs.metaserver.server#critical] meta-1 stops: the disk said no\n"
         log.write_text(start + words + "2026-01-01T00:00:02+0000 [-] Server Shut Down.\n", encoding="utf-8")
-        self.assertEqual(exit_message(node), "meta-1 stops: the disk said no")
+        self.assertEqual(exit_entry(node).message, "meta-1 stops: the disk said no")
         self.assertIn("meta-1 stopped while it started: meta-1 stops: the disk said no", died(node).message)
         with log.open("a", encoding="utf-8") as file:
             file.write(start)
-        self.assertEqual(exit_message(node), "")
-        with log.open("a", encoding="utf-8") as file:
-            file.write(words.replace("the disk said no", "it was removed from the cluster by somebody"))
-        self.assertIn("dfs cluster remove meta-1", died(node).hint)
-        with log.open("a", encoding="utf-8") as file:
-            file.write(words.replace("the disk said no", "the folder belongs to a node that was removed"))
-        self.assertIn("dfs cluster remove meta-1", died(node).hint)
+        self.assertEqual(exit_entry(node).message, "")
         with log.open("a", encoding="utf-8") as file:
             file.write('{"time": 1, "level": "critical", "message": "it \\"ends\\""}\n')
-        self.assertEqual(exit_message(node), 'it "ends"')
+        self.assertEqual(exit_entry(node).message, 'it "ends"')
+
+    def test_removed_node(self) -> None:
+        """The cause of its end decides the hint, in both forms of the log.  The words of the message do not."""
+        node = self.written().named("meta-1")
+        os.makedirs(node.folder)
+        for observer in textFileLogObserver, json_observer:
+            for cause in ExitCause:
+                with open(node.log, "w", encoding="utf-8") as log:
+                    Logger(cause.logger_name, observer=observer(log)).critical("it was removed from the cluster")
+                self.assertEqual("dfs cluster remove meta-1" in died(node).hint, cause is ExitCause.REMOVED)
 
     def test_other_shape(self) -> None:
         """`up` with other numbers than the cluster has is a mistake (exit code 2), not another cluster."""

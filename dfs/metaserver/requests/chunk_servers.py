@@ -37,8 +37,9 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NodeRecord, Standing
-from dfs.protocol.errors import Forbidden, NotReady, Unavailable
+from dfs.protocol.errors import Forbidden, NodeRemoved, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Done, Fork, Heartbeat, HeartbeatAnswer, JobKind, ProblemKind, Register, Registered
@@ -91,7 +92,7 @@ class ChunkServerRequests:
         known = await services.database.read_stale(_known, request.incarnation)
         leader.check()
         if known is None:
-            self._refuse_removed(leader, request)
+            self._refuse_removed(leader, peer, request)
             if (namesake := services.roster.find(request.name)) is not None:  # its folder was replaced
                 await leader.change_nodes(reboots.as_for_one_disk(leader, namesake))
         else:
@@ -111,14 +112,15 @@ class ChunkServerRequests:
         interval_ms = int(services.config.heartbeat_interval * 1000)
         return Registered(NodeNumber(number), interval_ms, leader.now_ms(), inventory=False, highest=highest)
 
-    def _refuse_removed(self, leader: Leader, request: Register) -> None:
-        """Raise Forbidden if this leader has removed the registering folder's node, and knows that the folder may be
-        erased.
+    def _refuse_removed(self, leader: Leader, peer: PeerInfo, request: Register) -> None:
+        """Raise NodeRemoved if this leader has removed the registering folder's node, and knows that the folder may
+        be erased.
         """
         inspection = leader.removals.last_inspection(request.incarnation)
         is_contained = request.position is None or contains(self._services.machine.lineage, request.position)
         if objection(inspection, request.boot, leader.is_forked, is_contained) is None:
-            raise Forbidden(  # supervisors of all releases look for these words (dfs.runtime.supervisor.REMOVED)
+            refusal = NodeRemoved if peer.level >= LEVEL_11 else Forbidden  # 0.8.0 knows it by these words
+            raise refusal(
                 f"the folder of {quoted(request.name)} belongs to a node that was removed",
                 hint="to use the disk again, give `dfs serve` or the chunk server an empty folder on it",
             )

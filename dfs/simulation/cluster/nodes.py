@@ -13,6 +13,7 @@ from twisted.python.failure import Failure
 
 from dfs.disk.interfaces import IDisk
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.supervisor import ExitCause
 from dfs.simulation.world.host import SimulatedHost
 
 KILL_TIMEOUT = 20.0
@@ -39,6 +40,7 @@ class SimulatedNode:
     :ivar build: makes the program.
     :ivar program: what is running now; None while it is down.
     :ivar fatal: the errors with which it ended by itself, in order.
+    :ivar exit_cause: of the last of those.
     :ivar boots: how often it was started.
     :ivar stopping: it has received SIGTERM and has not ended yet.
     """
@@ -47,6 +49,7 @@ class SimulatedNode:
         self.host = host
         self.program: Any = None
         self.fatal: list[str] = []
+        self.exit_cause = ExitCause.OTHER
         self.boots = 0
         self.stopping = False
         self.build = build
@@ -105,6 +108,7 @@ class SimulatedNode:
         """Record a fatal error and end the process, as twistd does.  A member with damaged tables is restarted."""
         message = str(reason)
         self.fatal.append(message)
+        self.exit_cause = getattr(self.program, "exit_cause", ExitCause.OTHER)
         self.host.world.note(f"{self.name} ends: {message}")
         is_restarted = getattr(self.program, "is_damaged", False) and not self.stopping
         self.host.reactor.callLater(0, self._restart if is_restarted else self.host.kill)

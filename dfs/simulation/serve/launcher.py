@@ -145,6 +145,7 @@ class SimulatedLauncher:
             if not node.up:
                 start.has_ended = True
                 start.exit_message = node.fatal[-1] if node.fatal else "its process has ended"
+                start.exit_cause = node.exit_cause
                 del self.running[start.number]
 
     def members(self) -> list[MetaServer]:

@@ -8,9 +8,9 @@ from dfs.metaserver.apply.commands import Command, RegisterNode
 from dfs.metaserver.apply.table import encode_command
 from dfs.metaserver.test.cluster import Chunk, Cluster
 from dfs.protocol import messages as m
+from dfs.protocol.errors import NodeRemoved
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.values import NodeState
-from dfs.runtime.supervisor import REMOVED
 from dfs.test.marks import slow
 
 
@@ -162,7 +162,7 @@ class ForgottenFolderTests(SynchronousTestCase):
         """Let it speak until it is refused as removed.  Returns whether it was a node once more before that."""
         number, chunk.silent = chunk.node, False
         self.cluster.world.run_until(lambda: bool(chunk.refused), 30.0)
-        self.assertIn(REMOVED[1], chunk.refused[0].message)
+        self.assertIsInstance(chunk.refused[0], NodeRemoved)
         return chunk.node != number
 
     def started(self) -> Chunk:
