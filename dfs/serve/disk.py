@@ -151,6 +151,13 @@ class Disk:
         is_empty = self.contents is not None and self.contents.record is not None and not self.contents.has_metadata
         return NOTHING if is_empty else self.lineages.get(METADATA)
 
+    @property
+    def is_reading_log(self) -> bool:
+        """Whether the disk's thread reads the member's log, or is about to.  It holds the log's lock meanwhile, so the
+        member could not start.
+        """
+        return self._wants_log and self.is_present and not self.hangs
+
     def read_log(self) -> bool:
         """Ask the disk's thread to read the log of the stopped member, which completes its lineage.  Returns True once
         that is done, or if the disk is gone or hangs.
@@ -295,7 +302,6 @@ class Disk:
             found[METADATA] = lineage and MemberLineage(lineage, lineage)
 
         reads_log = self._wants_log
-        self._wants_log = False
         lengths = {name: length for name, length in self.lengths.items() if name in found}
         for name in sorted(names):
             if name == METADATA:
@@ -312,6 +318,8 @@ class Disk:
         self.lengths = lengths
         self.lineages = found
         self.is_log_read = (self.is_log_read and not is_new) or reads_log
+        if reads_log:  # only now, so that this read also answers whoever has asked during it
+            self._wants_log = False
 
     def _delete(self, name: str, proven: MemberLineage | None, proof: MemberFolder) -> None:
         """Delete a folder that is set aside, if it still has the ``proven`` lineage.  It is read again, because the

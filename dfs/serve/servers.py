@@ -66,6 +66,11 @@ class Wanted:
     disk: Disk | None = None
     members: Mapping[str, str] = field(factory=dict)
 
+    @property
+    def must_wait(self) -> bool:
+        """Whether this is a member whose log `dfs serve` itself has locked, to read it."""
+        return self.plugin == "dfs-meta" and self.disk is not None and self.disk.is_reading_log
+
 
 @define
 class Running:
@@ -301,14 +306,15 @@ class Servers:
             else:
                 running.stop(now)
 
-        for name in [name for name in wanted if name not in self._running]:
+        for name in [name for name in wanted if name not in self._running and not wanted[name].must_wait]:
             self._running[name] = Running(
                 self._launcher, wanted[name], self.restarts, lambda: self.has_leader, self._reactor.seconds
             )
             self._running[name].start()
 
         # The end of a removed server is not logged: its advice is for those who start servers by hand.
-        self._supervisor.keep(each for each in self._running.values() if each.kill_at is None and not each.is_removed)
+        kept = (each for each in self._running.values() if each.kill_at is None and not each.is_removed)
+        self._supervisor.keep(each for each in kept if not each.wanted.must_wait)
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""
