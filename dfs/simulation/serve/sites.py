@@ -22,19 +22,21 @@ async def check_sites(owner: Owner) -> None:
 
     async with owner.client() as client:
         listed = {info.file_id async for info in client.list("")}
+        voters = {member.name for member in (await client.membership.members()).members if member.voter}
     files = [file for file in owner.ledger.files.values() if file.file_id in listed]
 
     for site in sites:
         left = [machine for machine in owner.machines if machine.site != site]
         pieces = owner.ledger.holdings(drive for machine in left for drive in machine.drives.values()).replicas
         has_files = all(gives_file(pieces, file) for file in files)
-        has_majority = 2 * _members_on(left) > _members_on(owner.machines)
+        has_majority = 2 * len(voters & _members_on(left)) > len(voters)
         assert has_files or not promised.files, f"files would be lost with the site {site!r}, and status denies it"
         assert has_majority or not promised.without_pause, f"dfs would stop without {site!r}, and status denies it"
 
 
-def _members_on(machines: list[ServedMachine]) -> int:
-    return sum(len(machine.launcher.members()) for machine in machines)
+def _members_on(machines: list[ServedMachine]) -> set[str]:
+    """The names of the members that run there.  One that was removed runs for a moment more."""
+    return {member.config.node for machine in machines for member in machine.launcher.members()}
 
 
 async def _await_promise(owner: Owner, disks: list[int], sites: int) -> SiteSurvival:
