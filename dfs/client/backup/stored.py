@@ -5,9 +5,15 @@ from attrs import evolve
 from dfs.client.backup.options import MirrorOptions, Setup
 from dfs.client.backup.probe import probe
 from dfs.client.backup.rounds.whole import MirrorRunner
+from dfs.client.base import BaseClient
 from dfs.client.results import RoundResult
 from dfs.health.words import shell_word
+from dfs.protocol.messages import TargetVerdict
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed
+from dfs.runtime.interfaces import Runtime
+
+REPORT_INTERVAL = 2.0
 
 
 async def run_mirror(setup: Setup, options: MirrorOptions, machine: str = "") -> RoundResult:
@@ -35,8 +41,21 @@ async def run_mirror(setup: Setup, options: MirrorOptions, machine: str = "") ->
 
 
 async def run_test(setup: Setup, number: int) -> None:
-    """Test the target that the leader keeps under this number, and give it the verdict.  Raises DFSError."""
+    """Test the target that the leader keeps under this number, and report the verdict until this is cancelled.  Raises
+    DFSError.
+    """
     async with setup.folder_cluster() as client:
         opened = await client.mirrors.open_target("", test=number)
         verdict = await probe(setup.with_stored(opened.target, opened.secrets), opened.prepares)
+        await keep_reporting(client, setup.runtime, number, verdict)
+
+
+async def keep_reporting(client: BaseClient, runtime: Runtime, number: int, verdict: TargetVerdict) -> None:
+    """Give the leader the verdict of a test, again and again.  Raises DFSError.
+
+    The verdict lies only in the leader's memory.  A new leader asks for the same test, so `dfs serve` sees no change
+    and starts nothing.  It stops this once a leader has the verdict, or nobody waits for it.
+    """
+    while True:
         await client.mirrors.report_test(number, verdict)
+        await pause(runtime.reactor, REPORT_INTERVAL)

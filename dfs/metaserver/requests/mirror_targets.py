@@ -141,7 +141,8 @@ class MirrorTargetRequests:
 
     async def report_test(self, peer: PeerInfo, request: m.ReportTargetTest) -> m.Done:
         _check_cluster_key(peer)
-        if (test := self._leading().mirror_machines.test(request.number, self._services.seconds())) is not None:
+        test = self._leading().mirror_machines.test(request.number, self._services.seconds())
+        if test is not None and test.machine:  # the client needs the machine too, and the runner reports again
             test.verdict = request.verdict
         return m.Done()
 

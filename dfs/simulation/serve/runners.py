@@ -10,6 +10,7 @@ from attrs import define, evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import connect
+from dfs.client.backup.stored import keep_reporting
 from dfs.client.errors import DFSError, PermissionDenied
 from dfs.protocol import messages as m
 from dfs.protocol.security.logins import admin_login
@@ -47,7 +48,7 @@ class SimulatedRunner:
                 self.opened = await client.mirrors.open_target(words[1], words[0])
             else:
                 tested = await client.mirrors.open_target("", test=int(words[0]))
-                await client.mirrors.report_test(int(words[0]), _verdict(tested.secrets))
+                await keep_reporting(client, self.runtime, int(words[0]), _verdict(tested.secrets))
         except DFSError as error:
             self.start.has_ended = True
             self.start.exit_message = error.message

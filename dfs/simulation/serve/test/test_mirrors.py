@@ -2,6 +2,7 @@
 
 from attrs import evolve
 
+from dfs.client.admin.mirror_records import MirrorRecords
 from dfs.client.backup.mirrors import Target
 from dfs.client.errors import BadRequest, FileExists, PermissionDenied, PreconditionFailed
 from dfs.metaserver.leader.mirror_machines import TAKEOVER_AFTER
@@ -53,6 +54,19 @@ class StoredTargetTests(ServeCase):
         self.ask(lambda fs: fs.mirrors.remove(NAME))
         self.wait(5.0)
         self.assertEqual(running_on(self.owner), [])
+
+    @slow
+    def test_verdict_lost_with_the_leader(self):
+        """The next leader asks for the same test before the machine has heard that it was over.  It gets a verdict."""
+        nas = self.machine(1)
+
+        async def report_to_former_leader(*_):
+            once.restore()
+
+        once = self.patch(MirrorRecords, "report_test", report_to_former_leader)
+        self.assertEqual(self.ask(lambda fs: fs.mirrors.test_target(TARGET)).machine, nas.name)
+        self.wait(5.0)
+        self.assertEqual([each.start.has_ended for each in nas.launcher.runners], [True])
 
     @slow
     def test_takeover(self):
