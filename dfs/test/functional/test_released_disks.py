@@ -121,22 +121,8 @@ class ThirdReleaseTests(DisksCase):
         self.opens(self.unpack("berkeleydb-encrypted")[1:])
 
 
-class FourthReleaseTests(DisksCase):
-    commit = "aa3b2fd2"
-
-    def test_sqlite(self):
-        """Its tables are in SQLite, and nothing is encrypted."""
-        self.opens(self.unpack("sqlite-plain"))
-        self.dfs("fsck", "--deep")
-
-    def test_berkeleydb_with_a_disk_key(self):
-        """Its tables are in Berkeley DB, and the disks are encrypted."""
-        self.opens(self.unpack("berkeleydb-encrypted"))
-        self.dfs("fsck", "--deep")
-
-    def test_backup_alone(self):
-        """The backup that the release has made brings everything back."""
-        self.restores(self.unpack("berkeleydb-encrypted"))
+class FourthReleaseCase(DisksCase):
+    """Checks what the disks of 0.4.0 hold, and those of each later site."""
 
     def check_files(self, content, middle):
         super().check_files(content, middle)
@@ -165,6 +151,24 @@ class FourthReleaseTests(DisksCase):
         self.assertTrue(s3.head_object(Bucket="data", Key="parts")["ETag"].endswith('-1"'))
         self.assertEqual(s3.get_bucket_cors(Bucket="web")["CORSRules"][0]["AllowedOrigins"], ["https://example.org"])
         self.assertEqual(s3.get_bucket_lifecycle_configuration(Bucket="web")["Rules"][0]["Expiration"]["Days"], 9000)
+
+
+class FourthReleaseTests(FourthReleaseCase):
+    commit = "aa3b2fd2"
+
+    def test_sqlite(self):
+        """Its tables are in SQLite, and nothing is encrypted."""
+        self.opens(self.unpack("sqlite-plain"))
+        self.dfs("fsck", "--deep")
+
+    def test_berkeleydb_with_a_disk_key(self):
+        """Its tables are in Berkeley DB, and the disks are encrypted."""
+        self.opens(self.unpack("berkeleydb-encrypted"))
+        self.dfs("fsck", "--deep")
+
+    def test_backup_alone(self):
+        """The backup that the release has made brings everything back."""
+        self.restores(self.unpack("berkeleydb-encrypted"))
 
 
 class FifthReleaseTests(DisksCase):
@@ -242,23 +246,10 @@ def received_events(case: ServeCase) -> Iterator[list[str]]:
                 thread.join()
 
 
-class SixthReleaseSiteTests(FourthReleaseTests):
-    """A site of 0.6.0 passes the tests of the fourth release with more in it, and has a backup at a second site."""
+class SiteCase(FourthReleaseCase):
+    """Checks what a site of 0.6.0 or later holds."""
 
-    commit = "119efbed"
     flags = ("--website-domain", "web.example")
-
-    def test_backup_alone_with_sqlite(self):
-        """The backup of tables in SQLite brings everything back too."""
-        self.restores(self.unpack("sqlite-plain"))
-
-    def test_second_site(self):
-        """The first site is lost, and the second one restores files and users from the backup of all buckets."""
-        self.restores_at_second_site("sqlite-plain")
-
-    def test_second_site_of_encrypted_disks(self):
-        """The backup key is enough, although the first site had a disk key."""
-        self.restores_at_second_site("berkeleydb-encrypted")
 
     def restores_at_second_site(self, name):
         self.unpack(name)
@@ -300,6 +291,24 @@ class SixthReleaseSiteTests(FourthReleaseTests):
             s3.put_object(Bucket="inbox", Key=key, Body=b"")
             self.until(lambda: f"inbox/{key}" in names, "the event of a new object")
         self.assertNotIn("inbox/before", names)
+
+
+class SixthReleaseSiteTests(SiteCase, FourthReleaseTests):
+    """A site of 0.6.0 passes the tests of the fourth release with more in it, and has a backup at a second site."""
+
+    commit = "119efbed"
+
+    def test_backup_alone_with_sqlite(self):
+        """The backup of tables in SQLite brings everything back too."""
+        self.restores(self.unpack("sqlite-plain"))
+
+    def test_second_site(self):
+        """The first site is lost, and the second one restores files and users from the backup of all buckets."""
+        self.restores_at_second_site("sqlite-plain")
+
+    def test_second_site_of_encrypted_disks(self):
+        """The backup key is enough, although the first site had a disk key."""
+        self.restores_at_second_site("berkeleydb-encrypted")
 
 
 class SeventhReleaseSiteTests(SixthReleaseSiteTests):
@@ -498,12 +507,23 @@ with blocking.connect(sys.argv[1]) as fs:
 """
 
 
-class EighthReleaseSiteTests(SixthReleaseSiteTests):
-    """A site of 0.8.0 passes the tests of the sixth release, and has what a network drive stores.  Only its archive
-    with Berkeley DB is kept."""
+class EighthReleaseSiteTests(SiteCase):
+    """A site of 0.8.0, with Berkeley DB and a disk key, also has what a network drive stores."""
 
     commit = "e46bc7b4"
-    test_sqlite = test_backup_alone_with_sqlite = test_second_site = None
+
+    def test_berkeleydb_with_a_disk_key(self):
+        """It opens with all that it held."""
+        self.opens(self.unpack("berkeleydb-encrypted"))
+        self.dfs("fsck", "--deep")
+
+    def test_backup_alone(self):
+        """The backup of the metadata that the release has made brings everything back."""
+        self.restores(self.unpack("berkeleydb-encrypted"))
+
+    def test_second_site(self):
+        """The first site is lost, and the second one restores files and users."""
+        self.restores_at_second_site("berkeleydb-encrypted")
 
     def test_folders(self):
         """A new cluster gets files and users from the plain backup in a folder, and another from the encrypted one."""
