@@ -3,9 +3,10 @@
 import os
 import socket
 import threading
+from pathlib import Path
 from types import SimpleNamespace
 
-from twisted.internet.defer import fail
+from twisted.internet.defer import Deferred, fail, maybeDeferred
 from twisted.internet.protocol import Factory, Protocol
 from twisted.logger import LogLevel
 from twisted.python.failure import Failure
@@ -15,6 +16,7 @@ from dfs.cli.serve.host import Host, HostedServer, Log
 from dfs.kv.errors import StoreFailed
 from dfs.runtime.errors import ThreadsStopped
 from dfs.runtime.reactors import Loop
+from dfs.runtime.supervisor import ExitCause
 
 
 class LogTests(SynchronousTestCase):
@@ -31,6 +33,43 @@ class LogTests(SynchronousTestCase):
         self.assertEqual(self.written(stopped, False), "")
         self.assertEqual(self.written(stopped, True), "nas-1: job 7 failed, because the server is stopping\n")
         self.assertIn("KeyError", self.written(KeyError(), False))
+
+
+class ExitCauseTests(SynchronousTestCase):
+    def hosted(self, **order):
+        loop = Loop()
+        self.addCleanup(loop.poller.close)
+        self.addCleanup(os.close, loop._waker)
+        return HostedServer(loop, {"start": 1, "name": "m-1.m1", **order}, print)
+
+    def test_running_server(self):
+        """The cause is that of the server's first reason to end."""
+        for was_stopped, cause in (False, ExitCause.REMOVED), (True, ExitCause.OTHER):
+            server = self.hosted()
+            server._service = SimpleNamespace(exit_cause=ExitCause.REMOVED)
+            if was_stopped:
+                server.stop("it was asked to stop")
+            server.fail("any words")
+            self.assertIs(server.exit_cause, cause)
+
+    def test_refused_start(self):
+        """A member whose log is damaged is refused before it is built, and that has a cause too."""
+        folder = Path(self.mktemp())
+        (folder / "raft").mkdir(parents=True)
+        (folder / "raft/identity").write_bytes(b"damaged" * 20)
+        flags = [
+            f"--data={folder}",
+            "--node-id=m-1.m1",
+            "--peers=m-1.m1=127.0.0.1:1",
+            "--listen=tcp:1:interface=127.0.0.1",
+        ]
+        key = Path(self.mktemp())
+        key.write_text("00" * 32)
+        key.chmod(0o600)
+        server = self.hosted(plugin="dfs-meta", requires="", arguments=[*flags, f"--key-file={key}"])
+        server.threads = SimpleNamespace(run=maybeDeferred)
+        self.successResultOf(Deferred.fromCoroutine(server.start()))
+        self.assertIs(server.exit_cause, ExitCause.DAMAGED_FOLDER, server.exit_message)
 
 
 class EvictionTests(SynchronousTestCase):

@@ -8,8 +8,10 @@ from dfs.metaserver.apply.commands import Command, RegisterNode
 from dfs.metaserver.apply.table import encode_command
 from dfs.metaserver.test.cluster import Chunk, Cluster
 from dfs.protocol import messages as m
-from dfs.protocol.errors import NodeRemoved
+from dfs.protocol.errors import Forbidden, NodeRemoved, error_of
+from dfs.protocol.levels import LEVEL_10
 from dfs.protocol.lineage import Lineage, Run
+from dfs.protocol.messages import failures
 from dfs.protocol.values import NodeState
 from dfs.test.marks import slow
 
@@ -174,6 +176,21 @@ class ForgottenFolderTests(SynchronousTestCase):
         chunk = self.started()
         self.forget_live(chunk)
         self.assertFalse(self.is_readmitted(chunk))
+
+    def test_refusal_in_a_mixed_cluster(self) -> None:
+        """A chunk server of 0.8.0 gets a code that it knows.  This release takes that refusal for a removal too."""
+        codes, start = [], Chunk.start
+
+        def start_older(chunk: Chunk) -> None:
+            chunk.level = LEVEL_10
+            start(chunk)
+
+        self.patch(failures, "error_of", lambda code, *rest: codes.append(code) or error_of(code, *rest))
+        self.patch(Chunk, "start", start_older)
+        chunk = self.started()
+        self.forget_live(chunk)
+        self.is_readmitted(chunk)
+        self.assertEqual(codes[-1], Forbidden.code)
 
     def test_forgotten_dead(self) -> None:
         """It is inspected first, even if its process is the same (S85)."""
