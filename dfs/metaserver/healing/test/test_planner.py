@@ -6,7 +6,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.healing import planner
+from dfs.metaserver.healing import planner, runs
 from dfs.metaserver.healing import scans as scanning
 from dfs.metaserver.healing.choice import CopyChoice
 from dfs.metaserver.healing.pending import JOB_TIMEOUT, Copy
@@ -273,6 +273,7 @@ class PlannerTests(SynchronousTestCase):
 
     def test_streams_are_bounded(self) -> None:
         """No node sends and receives more than its limit at once."""
+        self.patch(runs, "MAX_SMALL", 0)  # a run of small chunks is one stream
         self.bench.store_file("a", 40, (1, 2, 3))
         self.begin(*map(view, range(1, 6)))
         self.planner.node(view(1, NodeState.DEAD))
@@ -322,6 +323,7 @@ class PlannerTests(SynchronousTestCase):
 
     def test_racks(self) -> None:
         """A copy goes to a rack without a replica while one has room (S20)."""
+        self.patch(runs, "MAX_SMALL", 0)  # so that each copy is placed on its own
         self.bench.store_file("a", 10, (1, 2, 3))
         racks = {1: "r1", 2: "r1", 3: "r2", 4: "r2", 5: "r3"}
         self.begin(*(view(n, rack=rack) for n, rack in racks.items()))
