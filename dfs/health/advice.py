@@ -171,6 +171,10 @@ CURES = {
         "Turn the rule off with `dfs public`, or give it again. It then ends when its folder is deleted or renamed.",
         "To keep it for every folder of that name, as S3 does, store the policy again with `mc anonymous set-json`.",
     ),
+    ProblemKind.OPEN_HISTORY: Advice(
+        "Give those rights again, as the message says. They then open only the present files.",
+        "Whoever needs the trash, the history or `.snapshot` gets a policy first: see `dfs manual security history`.",
+    ),
     ProblemKind.HALF_MOVED: Advice(
         "Keep the bucket's applications stopped. If `dfs import --move` is not running, type it again.",
         "Each object is in dfs or in MinIO, but neither has all.",

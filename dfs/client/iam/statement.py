@@ -116,6 +116,8 @@ class ParsedStatement:
         else:
             self.admin = [name for name in names if name.startswith(("admin:", "*"))]
             found = completed(found)
+            if not self.denies and any(name.lower().startswith("dfs:") and matching(name) for name in names):
+                found |= Action.NAMED_HISTORY.value
         erases = found & Action.DELETE and not self.denies  # at MinIO, unless a statement denies that
         return found | (Action.ERASE.value if erases else 0)
 

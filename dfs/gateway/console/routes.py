@@ -47,6 +47,7 @@ NAMING = (
     ProblemKind.MIRROR,
     ProblemKind.EVENTS_LOST,
     ProblemKind.WIDE_RULE,
+    ProblemKind.OPEN_HISTORY,
     ProblemKind.WEAK_DENY,
     ProblemKind.LOOSE_PUBLIC,
     ProblemKind.UNNAMED_KEY,

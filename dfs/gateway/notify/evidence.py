@@ -66,7 +66,9 @@ class Evidence:
                 return True
             case ProblemKind.UNKNOWN_PROXY | ProblemKind.UPLOADS_WAIT | ProblemKind.NOT_STORED:
                 return True
-            case ProblemKind.WIDE_RULE | ProblemKind.WEAK_DENY | ProblemKind.LOOSE_PUBLIC | ProblemKind.LOST_ADDRESS:
+            case ProblemKind.WIDE_RULE | ProblemKind.OPEN_HISTORY | ProblemKind.WEAK_DENY:
+                return True
+            case ProblemKind.LOOSE_PUBLIC | ProblemKind.LOST_ADDRESS:
                 return True
             case ProblemKind.UNREADABLE:
                 return health.can_read is True

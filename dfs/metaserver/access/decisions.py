@@ -10,12 +10,11 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.access import public
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import folders, history, queries, schema
-from dfs.metaserver.tables.records import FileRecord, FileState, Holder
-from dfs.protocol.errors import FileNotFound, HistoryGone
-from dfs.protocol.messages import Action, Facts, GetFile, PublicPolicy
+from dfs.metaserver.tables.reach import Reach, tagged
+from dfs.metaserver.tables.records import NEVER, FileRecord, FileState
+from dfs.protocol.errors import FileNotFound, HistoryGone, PermissionDenied
+from dfs.protocol.messages import Action, EraseVersion, Facts, GetFile, PublicPolicy
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.mirror_targets import MAX_MIRRORS
-from dfs.protocol.messages.mirrors import mirrored_prefix
 from dfs.protocol.messages.permits import LISTINGS, ON_OBJECTS, PAST
 from dfs.protocol.messages.rights import (
     FEED,
@@ -34,7 +33,7 @@ from dfs.protocol.messages.rights import (
 )
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.rights.side_effects import SIDE_ACTIONS, actions_of_marker, side_effects, source_of
-from dfs.protocol.values import TAG, FileId, Properties, When
+from dfs.protocol.values import FileId, Properties, When
 
 CREATE_BUCKET = Action.CREATE_BUCKET.value
 HISTORY = Action.HISTORY.value
@@ -120,6 +119,23 @@ async def denied_side_effect(services: Services, principal: Principal, request: 
     if not effects:
         return None
     return await services.database.read(_first_denied, principal, effects, source_of(request))
+
+
+def check_versions(store: IKeyValueStore, principal: Principal, request: object, asked: list[Need]) -> None:
+    """Refuse a change that would show an S3 version which the principal does not reach: a copy of it, or the erasure of
+    the version above it.  Raises FileNotFound, PermissionDenied.
+    """
+    reach = Reach(store, principal)
+    for actions, subject in asked:
+        if actions == GET and isinstance(subject, Former) and subject.when.version_id is not None:
+            history.find_version(history.getter(reach.view()), subject.name, subject.when.version_id)
+
+    if isinstance(request, EraseVersion) and principal.allows(GET, request.name):
+        newest, below, *_ = *(each for each, _ in history.versions_of(store, request.name, NEVER, 2)), None, None
+        file = below and below.info and schema.FILES.get(store, below.info.file_id)
+        if newest and newest.version_id == request.version_id and file and not reach.has_file(file):
+            message = f"permission denied: that would bring back a version which {principal.name} may not read"
+            raise PermissionDenied(message, "ask an admin")
 
 
 def _first_denied(
@@ -212,7 +228,7 @@ def resolve(
 def _by_id(store: IKeyValueStore, principal: Principal, file_id: int, actions: int, is_direct: bool) -> Named | None:
     """The name and tags by which access to a file id is decided, or None if it has none for this principal.
 
-    A file of the past is unknown to whoever may not read the past, unless a gateway goes on with a download.
+    A file of the past is unknown to whoever does not reach it, unless a gateway goes on with a download.
     """
     if (record := schema.FILES.get(store, file_id) or queries.upload(store, file_id)) is None:
         return None
@@ -222,10 +238,10 @@ def _by_id(store: IKeyValueStore, principal: Principal, file_id: int, actions: i
         return _with_tags(store, record.name, None) if principal.uses_tags else Tagged(record.name, ())
 
     file = tagged(record.name, record.properties)
-    if actions != GET or record.state is FileState.LIVE:
+    reads_past = actions & PAST or (actions == GET and is_direct)
+    if record.state is FileState.LIVE or not reads_past or not principal.allows(actions, file):
         return file
-    is_hidden = is_direct and record.past.holder is not Holder.VERSION and principal.allows(GET, file)
-    return None if is_hidden and not _has_past(store, principal, file) else file
+    return file if Reach(store, principal).has_file(record) else None
 
 
 def _by_content(store: IKeyValueStore, name: str, content: int, actions: int) -> Named | None:
@@ -253,16 +269,7 @@ def _has_past(store: IKeyValueStore, principal: Principal, subject: Named) -> bo
 
 
 def _runs_mirror(store: IKeyValueStore, principal: Principal, subject: Named) -> bool:
-    mirrors = (mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS))
-    return any(
-        each.user == principal.name and name_of(subject).startswith(mirrored_prefix(each.folder)) for each in mirrors
-    )
-
-
-def tagged(name: str, properties: Properties | None) -> Tagged:
-    """A name with the S3 tags among these properties."""
-    own = properties.own if properties else ()
-    return Tagged(name, tuple((each.key.removeprefix(TAG), each.value) for each in own if each.key.startswith(TAG)))
+    return Reach(store, principal).runs_mirror(name_of(subject))
 
 
 def _with_tags(store: IKeyValueStore, name: str, when: When | None) -> Tagged:

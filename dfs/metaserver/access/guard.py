@@ -26,7 +26,7 @@ from dfs.metaserver.access.audit_fields import (
     describe_refused_items,
     describe_temporary,
 )
-from dfs.metaserver.access.decisions import NamedNeed, decide, denied_side_effect
+from dfs.metaserver.access.decisions import NamedNeed, check_versions, decide, denied_side_effect
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.temporary_keys import GRACE_MS, TemporaryKeys, check_reach
 from dfs.metaserver.access.user_keys import UserKeys
@@ -49,7 +49,7 @@ from dfs.protocol.messages import Action, Right, table
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.messages.permits import LISTINGS
-from dfs.protocol.messages.rights import ANY, STAT, Below, Chunks, Rank, Rights, name_of
+from dfs.protocol.messages.rights import ANY, STAT, Below, Chunks, Former, Need, Rank, Rights, name_of
 from dfs.protocol.messages.users import GUEST
 from dfs.protocol.rights.actions import action_name
 from dfs.protocol.rights.evaluation import Principal
@@ -242,6 +242,8 @@ class Guard:
         if lacking:
             named = {name_of(each) for _, each in asked if not isinstance(each, int | Chunks)}
             raise _refusal(outcome.principal, lacking, named)
+        if row.changes and _names_version(request, asked) and not outcome.principal.is_unlimited:
+            await self._services.database.read(check_versions, outcome.principal, request, asked)
         return outcome.principal, _without(request, outcome.unknown) if outcome.unknown else request
 
     def _about_own_keys(self, caller: Caller, request: object) -> object | None:
@@ -347,6 +349,10 @@ def _can_be_denied(caller: Caller, request: object) -> bool:
         return False
     row = table.rights_of(type(request))
     return caller.gateway is not None or (row.changes and not isinstance(request, OF_READERS))
+
+
+def _names_version(request: object, asked: list[Need]) -> bool:
+    return isinstance(request, m.EraseVersion) or any(isinstance(subject, Former) for _, subject in asked)
 
 
 def _check_rank(user: Principal, rank: Rank) -> None:

@@ -12,7 +12,8 @@ from typing import Any
 from attrs import evolve, fields, has
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.access.decisions import properties_of, tagged
+from dfs.metaserver.access.decisions import properties_of
+from dfs.metaserver.tables.reach import tagged
 from dfs.protocol import messages as m
 from dfs.protocol.messages.recipes import Recipe
 from dfs.protocol.messages.rights import version_of

@@ -10,19 +10,18 @@ from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.principals import with_policies, without_admin, without_managing
+from dfs.metaserver.tables.records import AccountRecord
 from dfs.protocol.errors import BadRequest, PermissionDenied
 from dfs.protocol.messages import (
     MoveMirror,
     NamedPolicy,
-    Person,
-    Provider,
     RenameFolder,
     RestoreSettings,
     SetExpiry,
     User,
 )
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.rights.evaluation import Principal
+from dfs.protocol.rights.evaluation import Principal, Since
 from dfs.protocol.rights.statements import check_limits
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login
@@ -74,7 +73,7 @@ class TemporaryKeys:
         user = self._parents.owner(key.parent)
         provider = accounts.by_name[user.name].provider if user.name in accounts.by_name else None
         if provider and key.person:
-            user = rights_of_person(accounts, provider, key.person)
+            user = rights_of_person(accounts, accounts.by_name[user.name], key)
         elif provider or key.person or key.user != user.name or key.reach is not Reach.FILES:
             raise _ended(key, "was not issued by this cluster")
         if key.policy is not None:
@@ -103,10 +102,12 @@ def check_reach(token: bytes, request: object) -> None:
         raise PermissionDenied(f"permission denied: a temporary key cannot {what}", "use a lasting key")
 
 
-def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> Principal:
+def rights_of_person(accounts: Accounts, account: AccountRecord, key: TemporaryKey) -> Principal:
     """The rights that a provider's rules give a person.  Raises PermissionDenied.
 
     Nobody knows whether the person meets a rule that is newer than the sign-in, so its denials count."""
+    provider, person = account.provider, key.person
+    assert provider is not None and person is not None
     names = sorted({rule.policy for rule in provider.rules if rule.condition in person.conditions})
     if not names:
         hint = "ask an admin; `dfs sso list` shows the rules"
@@ -114,7 +115,12 @@ def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> 
     newer = {rule.policy for rule in provider.rules if rule.revision > person.revision}.difference(names)
     policies = [accounts.policies[name] for name in names]
     policies += [_denials(accounts.policies[name]) for name in sorted(newer)]
-    return with_policies(User(person.name), policies, person.unique_name)
+
+    # A sign-in lasts the provider's lifetime.  A key for files may be shorter, and does not tell when it was issued.
+    since = Since(account.beginnings, key.expires_ms - provider.lifetime_ms, is_estimate=key.reach is Reach.FILES)
+    if with_history := accounts.has_history_by_rule(account.user.name):
+        since = Since(account.beginnings)
+    return with_policies(User(person.name), policies, person.unique_name, since, with_history)
 
 
 def _check_policy(policy: NamedPolicy) -> None:

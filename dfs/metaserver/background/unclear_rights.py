@@ -13,6 +13,7 @@ from attrs import evolve
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.bucket_denials import BucketDenials
 from dfs.metaserver.tables.quoting import quoted
+from dfs.metaserver.tables.records import AccountRecord
 from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages import NamedPolicy, Rule
 from dfs.protocol.messages.imports import DOUBTED_MARK, FORMER_MARK
@@ -84,6 +85,27 @@ def unnamed_keys(accounts: Accounts) -> dict[str, str]:
         key: f"the access key {key} still has the rights of admin, although no variable of `dfs serve` names it"
         for key in islice(unnamed, MAX_SHOWN)
     }
+
+
+def open_histories(accounts: Accounts) -> dict[str, str]:
+    """The alarms of the users and providers of 0.8.0 that see more of the history than new ones would, by subject."""
+    found = (accounts.by_name[name] for name in accounts.by_name if accounts.has_history_by_rule(name))
+    return dict(map(_open_history, islice(found, MAX_SHOWN)))
+
+
+def _open_history(account: AccountRecord) -> tuple[str, str]:
+    if account.provider:
+        name = account.provider.name
+        found = f"the people of the provider {name} see files that were deleted before they signed in"
+        return f"provider {name}", f"{found}; `dfs sso add {name}` with the same rules ends that"
+
+    name = account.user.name
+    found = f"the user {name} sees deleted and replaced files where {name} may only read or list"
+    flags = [f"--allow={show_rule(rule)}" for rule in account.user.rules]
+    command = shlex.join(["dfs", "user", "change", name, *flags])
+    if not flags or len(command.encode()) > MAX_MESSAGE_TEXT // 2 or not command.isprintable():
+        command = f"dfs user change {name} --no-admin"  # it changes no right, but states them again
+    return f"user {name}", f"{found}; `{command}` ends that"
 
 
 def weak_denials(denials: BucketDenials) -> dict[str, str]:

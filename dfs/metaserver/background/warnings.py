@@ -9,8 +9,15 @@ from collections.abc import Callable
 from functools import partial
 
 from dfs.metaserver.background import failing_targets
-from dfs.metaserver.background.unclear_rights import loose_public_rules, unnamed_keys, weak_denials, wide_rules
+from dfs.metaserver.background.unclear_rights import (
+    loose_public_rules,
+    open_histories,
+    unnamed_keys,
+    weak_denials,
+    wide_rules,
+)
 from dfs.metaserver.leader.leader import Leader
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages import ProblemKind, ReportDisks
 from dfs.protocol.values import NodeState
 
@@ -24,6 +31,8 @@ async def round(leader: Leader) -> bool:
     leader.services.alarms.replace(ProblemKind.WIDE_RULE, rules, dict.fromkeys(rules, ""))  # they may name any folder
     keys = unnamed_keys(leader.services.machine.accounts)
     leader.services.alarms.replace(ProblemKind.UNNAMED_KEY, keys, dict.fromkeys(keys, ""))  # no user learns the name
+    histories = open_histories(leader.services.machine.accounts) if leader.feature_level.has(LEVEL_11) else {}
+    leader.services.alarms.replace(ProblemKind.OPEN_HISTORY, histories, dict.fromkeys(histories, ""))
     sources = await leader.half_moved.read_stale()
     if leader.active:
         moves = {name: f"the bucket {name[:-1]} is half moved from {url}" for name, url in sources.items()}

@@ -6,13 +6,16 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.requests import purging
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import history
+from dfs.metaserver.tables.reach import LIST_VERSIONS, Reach, reached
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
+from dfs.protocol.messages.rights import GET
 from dfs.protocol.rights.evaluation import Principal
 
 AHEAD_MS = 2000  # by which a client's clock may be ahead of the leader's
@@ -37,21 +40,22 @@ class HistoryRequests:
         latest_ms = self._services.wall_ms() + AHEAD_MS
         return await self._database.read(history.get_moment, request, latest_ms, leader.now_ms())
 
-    async def former(self, request: m.ListFormer) -> m.FormerPage:
+    async def former(self, request: m.ListFormer, user: Principal) -> m.FormerPage:
         self._leading()
-        return await self._database.read(history.list_former, request)
+        return await self._database.read(reached, user, GET, history.list_former, request)
 
-    async def snapshots(self, request: m.ListSnapshots) -> m.Snapshots:
+    async def snapshots(self, request: m.ListSnapshots, user: Principal) -> m.Snapshots:
         self._leading()
-        return await self._database.read(history.list_snapshots, request.folder)
+        return await self._database.read(_snapshots, user, request.folder)
 
     async def versions(self, request: m.ListVersions, user: Principal) -> m.VersionPage:
         self._leading()
-        return await self._database.read(within, user, history.list_versions, request, self._services.page_time)
+        arguments = within, user, history.list_versions, request, self._services.page_time
+        return await self._database.read(reached, user, LIST_VERSIONS, *arguments)
 
     async def changes(self, request: m.ListChanges, user: Principal) -> m.ChangePage:
         self._leading()
-        page = await self._database.read(history.list_changes, request)
+        page = await self._database.read(_changes, user, request)
         changes = [each for each in page.changes if user.visible.has(each.name)]
         if request.properties and not (user.admin or user.gateway):
             changes = [each if user.may(m.Right.READ, each.name) else evolve(each, properties=None) for each in changes]
@@ -90,3 +94,19 @@ class HistoryRequests:
         self._leading()
         async with purging.with_stand_ins(self._database, [request.file_id]):
             return await self._database.propose(request, m.FileInfo)
+
+
+def _snapshots(store: IKeyValueStore, user: Principal, folder: str) -> m.Snapshots:
+    """The snapshots of a folder of which the user reaches some name."""
+    found = history.list_snapshots(store, folder)
+    if user.is_unlimited:
+        return found
+    reach = Reach(store, user)
+    return m.Snapshots(tuple(each for each in found.snapshots if reach.has_moment(folder, each.stamp)))
+
+
+def _changes(store: IKeyValueStore, user: Principal, request: m.ListChanges) -> m.ChangePage:
+    """A page of the feed, without the changes from before the user had the right to list."""
+    page = history.list_changes(store, request)
+    reach = Reach(store, user)
+    return evolve(page, changes=tuple(each for each in page.changes if reach.has_change(each.name, each.stamp)))

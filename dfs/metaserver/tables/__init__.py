@@ -18,6 +18,7 @@
     bucket_denials  the Deny statements of bucket policies in memory
     principals    what named policies give a user, and leave to a key
     visible       reading for the check of rights: names of file ids, listings within prefixes
+    reach         reading only the part of the history that a user may see
     history       reading the past: moments, versions, snapshots, the feed
     trash         listing the trash, in three orders
     clock         how far the wall clock is believed: times of moments, ages, a clock that is plainly wrong

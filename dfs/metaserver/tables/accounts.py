@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from attrs import field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables.principals import narrowed, with_policies
+from dfs.metaserver.tables.principals import has_history_by_rule, narrowed, with_policies
 from dfs.metaserver.tables.records import AccessRecord, AccountRecord, KeyRecord, NotifyRecord
 from dfs.metaserver.tables.schema import ACCESS, ENDED_TOKENS, GROUPS, NAMED_POLICIES, NOTIFY_TARGETS, USERS
 from dfs.protocol.errors import PermissionDenied
@@ -14,7 +14,7 @@ from dfs.protocol.messages.notify import NotifyTarget
 from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES, NamedPolicy
 from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.users import ADMIN, MAX_GROUPS, MAX_USERS, Group, User
-from dfs.protocol.rights.evaluation import Principal
+from dfs.protocol.rights.evaluation import Principal, Since
 from dfs.protocol.security.logins import access_key_id
 
 ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter, GROUPS.letter, NOTIFY_TARGETS.letter)
@@ -42,6 +42,7 @@ class Accounts:
     failing_targets: Mapping[NotifyTarget, int] = field(factory=dict)
     _users: dict[str, Principal] = field(factory=dict, init=False)
     _holders: dict[int, Principal] = field(factory=dict, init=False)
+    _by_rule: dict[str, bool] = field(factory=dict, init=False)
     sealed_by: frozenset[int] = field(init=False)
     first_expiry_ms: int = field(init=False)
 
@@ -65,8 +66,18 @@ class Accounts:
         """The principal of a user, with the rights of all the user's policies."""
         if name not in self._users:
             policies = [self.policies[each] for each in self.policies_of(name)]
-            self._users[name] = with_policies(self.by_name[name].user, policies)
+            account = self.by_name[name]
+            since = Since(account.beginnings)
+            self._users[name] = with_policies(account.user, policies, "", since, self.has_history_by_rule(name))
         return self._users[name]
+
+    def has_history_by_rule(self, name: str) -> bool:
+        """Whether an account of 0.8.0 keeps more of the history than the same rights would open today."""
+        if name not in self._by_rule:
+            account = self.by_name[name]
+            names = () if account.is_history_separate else {*account.policies, *self.policies_of(name)}
+            self._by_rule[name] = has_history_by_rule(account, [self.policies[each] for each in names])
+        return self._by_rule[name]
 
     def enabled_user(self, name: str) -> Principal:
         """Like :meth:`user`, but raises PermissionDenied if the user or one of the user's groups is disabled.  A
@@ -93,8 +104,10 @@ class Accounts:
                 command = shlex.join(["dfs", "user", "enable", owner.name, "--key", shown])
                 hint = f"an admin can enable it with `{command}`"
                 raise PermissionDenied(f"permission denied: the key {shown} is disabled", hint)
-            label = f"the policy of the key {shown}"
-            self._holders[number] = narrowed(user, self.policies[terms.policy], label) if terms.policy else user
+            if terms.policy:
+                label = f"the policy of the key {shown}"
+                user = narrowed(user, self.policies[terms.policy], label, self.has_history_by_rule(owner.name))
+            self._holders[number] = user
         return self._holders[number]
 
     def providers(self) -> dict[str, tuple[Provider, KeyRecord]]:

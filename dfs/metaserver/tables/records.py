@@ -28,6 +28,7 @@ from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_ENDED_TOKENS, MAX_KEYS, EndedToken, KeyInfo, User, UserTerms
 from dfs.protocol.redundancy import Scheme
+from dfs.protocol.rights.beginnings import MAX_BEGINNINGS, Beginning
 from dfs.protocol.values import (
     MAX_NAME,
     NOTHING,
@@ -838,10 +839,18 @@ class KeyRecord:
 
 @record
 class AccountRecord:
+    """A user with their keys, or an identity provider.
+
+    :ivar beginnings: when its rights began, sorted by prefix.
+    :ivar is_history_separate: its rights have today's meaning.  Up to 0.8.0 a rule to read or list opened the history.
+    """
+
     user: User
     keys: Annotated[tuple[KeyRecord, ...], AtMost(MAX_KEYS)] = ()
     terms: Annotated[UserTerms, Since(LEVEL_6)] = UserTerms()
     provider: Annotated[Provider | None, Since(LEVEL_6)] = None  # see apply.cluster.providers
+    beginnings: Annotated[tuple[Beginning, ...], AtMost(MAX_BEGINNINGS), Since(LEVEL_11)] = ()
+    is_history_separate: Annotated[bool, Since(LEVEL_11)] = False
 
     @property
     def policies(self) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.paging import PAGE_BYTES
 from dfs.metaserver.tables.queries import ROW_BYTES, check_limit, describe
+from dfs.metaserver.tables.reach import Reach
 from dfs.metaserver.tables.records import FileState
 from dfs.metaserver.tables.schema import FILES, FORMER, WAITING, file_id_of
 from dfs.metaserver.tables.visible import within
@@ -14,16 +15,17 @@ KEY_LENGTH = 16  # bytes of a key of WAITING, behind its letter
 
 
 def list_trash(store: IKeyValueStore, request: ListTrash, user: Principal) -> TrashPage:
-    """A page of the trash, without its stand-ins.  Raises BadRequest."""
+    """A page of the trash, without its stand-ins and the files that the user does not reach.  Raises BadRequest."""
     check_limit(request.limit)
-    rows = _rows(store, request, user)
+    reach = Reach(store, user)
+    rows = _rows(reach.view(), request, user)
     clocks = clock.read(store)
     files: list[TrashedFile] = []
     size = 0
     for key, file_id in rows[: request.limit]:
         file = FILES.get(store, file_id)
         if file and file.state is FileState.TRASHED and not file.past.is_stand_in:
-            if file.name.startswith(request.prefix):
+            if file.name.startswith(request.prefix) and (user.is_unlimited or reach.has_file(file)):
                 until = file.past.until
                 until_ms = clock.wall_time(clocks, until) if until else 0
                 files.append(TrashedFile(describe(file_id, file), file.ends_ms, until, until_ms))

@@ -24,9 +24,10 @@ from dfs.protocol.messages import (
     Placement,
     Placements,
     UploadGranted,
-    User,
 )
 from dfs.protocol.messages.chunks import CommitChunks
+from dfs.protocol.messages.users import ADMIN
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import NOTHING, FileId, Generation, NodeNumber, NodeState, file_digest
 from dfs.raft.interfaces import Command
 
@@ -76,7 +77,7 @@ class Bench:
     # ---- shorthands
 
     def trash(self) -> list[FileInfo]:
-        return [each.info for each in list_trash(self.machine.store, ListTrash(b"", 1000), User("a")).files]
+        return [each.info for each in list_trash(self.machine.store, ListTrash(b"", 1000), Principal(ADMIN)).files]
 
     def upgrade(self) -> None:
         """From now on the rules of this version apply."""

@@ -29,6 +29,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, InternalError
 from dfs.protocol.messages import KeyInfo, KeyTerms, User, UserTerms
 from dfs.protocol.messages.permits import Condition, NamedPolicy, Statement
+from dfs.protocol.rights.beginnings import Beginning
 from dfs.protocol.test.samples import sample
 from dfs.raft.interfaces import Command
 from dfs.test.marks import slow
@@ -75,6 +76,12 @@ class StoredBytesTests(SynchronousTestCase):
     def test_all_have_golden_bytes(self) -> None:
         """No record, command or answer lacks them.  `python -m dfs.metaserver.test.test_stored_bytes` adds them."""
         self.assertEqual(missing_lines(), [])
+
+    def test_beginnings(self) -> None:
+        """They end an account's record."""
+        account = AccountRecord(User("a"), beginnings=(Beginning("b/", 1, 2, 3, 4),), is_history_separate=True)
+        stamps = "".join(f"{stamp:016x}" for stamp in (1, 2, 3, 4))
+        self.assertEqual(schema.USERS.codec.encode(account)[-39:].hex(), "0001" + "0002622f" + stamps + "01")
 
     def test_terms(self) -> None:
         """Those of a user and of its keys follow the bytes of earlier releases."""

@@ -86,14 +86,20 @@ class SnapshotTests(SynchronousTestCase):
             self.do(self.fs.delete(name))
 
     def test_rights(self):
-        """A snapshot shows a user only the names that the user may list, and only the bytes that the user may read."""
-        self.cluster.login = self.do(self.fs.users.add("ann", ["box/sub/:list"]))
+        """A snapshot shows a user only the names whose history the user has, and only from when that began."""
+        admin = self.fs
+        self.cluster.login = self.do(admin.users.add("ann", ["box/sub/:all"]))
+        self.do(admin.history.create_snapshot("box/", "tuesday"))
         self.fs = self.do(self.cluster.client().enter())
         self.mount()
-        self.refused(errno.EACCES, self.find, "box/.snapshot/monday/b")
+        self.refused(errno.EACCES, self.find, "box/.snapshot/tuesday/b")
         self.mount("box/sub/")
-        self.assertEqual(self.names(".snapshot/monday"), ["a"])
-        self.refused(errno.EACCES, self.read, ".snapshot/monday/a")
+        self.assertEqual(self.names(".snapshot"), ["tuesday"])
+        self.assertEqual(self.read(".snapshot/tuesday/a"), b"newer")
+
+        self.do(admin.users.change("ann", ["box/sub/:read,list"]))
+        self.mount("box/sub/")
+        self.refused(errno.ENOENT, self.find, ".snapshot")
 
     def test_serials(self):
         """An unchanged file has another inode number in a snapshot, and the present one keeps its own."""

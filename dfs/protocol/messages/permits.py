@@ -81,6 +81,7 @@ class Action(enum.IntFlag):
     RESTORE = 1 << 45  # beside PUT
     STAT_PAST = 1 << 46  # beside STAT
     SET_HOLD = 1 << 47  # lifting a legal hold takes PUT_HOLD too
+    NAMED_HISTORY = 1 << 48  # beside HISTORY: the statement names dfs:GetHistory, so the right has no beginning
 
 
 def _actions(names: str) -> int:

@@ -88,6 +88,7 @@ class ProblemKind(enum.StrEnum):
     HEARTBEAT_FAILS = "heartbeat-fails"  # the host of its URL
     UNNAMED_KEY = "unnamed-key"  # the access key of admin that the variables of `dfs serve` do not name
     WIDE_RULE = "wide-rule"  # "user NAME", "policy NAME" or "key ID"
+    OPEN_HISTORY = "open-history"  # "user NAME" or "provider NAME"
     WEAK_DENY = "weak-deny"  # the top folder
     LOOSE_PUBLIC = "loose-public"  # the top folder
     PROVIDER = "provider"  # the name of the OpenID Connect provider

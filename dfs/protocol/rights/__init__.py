@@ -4,6 +4,7 @@
 
     evaluation    decides what a principal may do, and which statement says so
     statements    converts rules and permits to statements and back; checks and formats statements
+    beginnings    when the rights of a user began
     rules         formats the rules of users
     conditions    the operators and keys of conditions
     actions       the names of S3's actions

@@ -108,7 +108,7 @@ def one_action(name: str) -> int:
 def action_names(actions: int) -> list[str]:
     """The S3 names of these action bits, or ``s3:*`` for all.  Actions that are parts of others have no name."""
     if actions & _NAMED == _NAMED:
-        return ["s3:*"]
+        return ["s3:*"] + [HISTORY] * bool(actions & Action.NAMED_HISTORY)
     names = [f"s3:{name}" for action, name in NAMES.items() if action & actions]
     return names + [HISTORY] * bool(actions & Action.HISTORY)
 

@@ -25,12 +25,14 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS, MANAGING, ON_OBJECTS, PAST
 from dfs.protocol.messages.rights import Below, Listing, Named, Tagged, Throughout, name_of
 from dfs.protocol.patterns import Pattern, overlap
+from dfs.protocol.rights.beginnings import Beginning
 from dfs.protocol.rights.conditions import DELIMITER, PREFIX, TAG, Test, Values, values_of
 from dfs.protocol.rights.statements import listed_prefixes, of_policy, of_rules, show_statement
 
 MAX_SETTLED = 16  # outcomes of its conditions that a principal remembers
 _LIST = Action.LIST.value
 _LISTEN = Action.LISTEN.value
+_NAMED_HISTORY = Action.NAMED_HISTORY.value
 _USUAL = (Action.GET | Action.PUT | Action.DELETE).value  # who has these has the past too
 _CUT_DOWN = "no statement allows this listing, so it shows only the names that allowed ones would"
 _NO_TAGS: Values = {}
@@ -60,6 +62,22 @@ class Visible(NamedTuple):
 
     def has_all(self, prefix: str) -> bool:
         return self.has(prefix) and not any(each.startswith(prefix) for each in self.hidden)
+
+
+class Since(NamedTuple):
+    """Since when a principal has had its rights.  Only the metadata servers know that.
+
+    :ivar signed_in_ms: for a person of an identity provider, the wall time of the sign-in.  The cluster cannot tell
+        since when the provider has vouched for the person.
+    :ivar is_estimate: the sign-in may have been later, so the person has no history.
+    """
+
+    beginnings: tuple[Beginning, ...] = ()
+    signed_in_ms: int = 0
+    is_estimate: bool = False
+
+
+ALWAYS = Since()
 
 
 class _Rule:
@@ -158,8 +176,9 @@ class Principal:
     :ivar unique_name: the value of aws:username.
     """
 
-    def __init__(self, user: User, layers: Iterable[Rules] = (), unique_name: str = "") -> None:
+    def __init__(self, user: User, layers: Iterable[Rules] = (), unique_name: str = "", since: Since = ALWAYS) -> None:
         self.user = user
+        self.since = since
         self.name = user.name
         self.admin = user.admin
         self.gateway = user.gateway
@@ -183,13 +202,18 @@ class Principal:
         permits = of_policy(NamedPolicy("", user.allowed, user.denied), f"a policy of {user.name}")
         return cls(user, map(Rules, access.layers or [Layer(user.name, (*of_rules(user), *permits))]))
 
+    def changed(self, user: User, layers: Iterable[Rules]) -> Principal:
+        """The same sender with other rights."""
+        return Principal(user, layers, self.unique_name, self.since)
+
     @property
     def has_policies(self) -> bool:
         """Whether the principal's rights come from policies too, and not only from rules by prefix."""
         return len(self.layers) > 1 or not all(each.is_rule for each in self.layers[0].layer.statements)
 
     def has_rights_of(self, other: Principal) -> bool:
-        return self.user == other.user and [it.layer for it in self.layers] == [it.layer for it in other.layers]
+        is_same = (self.user, self.since) == (other.user, other.since)
+        return is_same and [it.layer for it in self.layers] == [it.layer for it in other.layers]
 
     def describe(self) -> tuple[Layer, ...]:
         """The active statements as messages, from which :meth:`of` makes this principal again."""
@@ -206,7 +230,7 @@ class Principal:
         if outcome not in self._settled:
             if len(self._settled) >= MAX_SETTLED:
                 self._settled.clear()
-            settled = Principal(self.user, [each.settled(values) for each in self.layers], self.unique_name)
+            settled = self.changed(self.user, [each.settled(values) for each in self.layers])
             settled._origin = self
             self._settled[outcome] = settled
         return self._settled[outcome]
@@ -237,7 +261,7 @@ class Principal:
         first.all = [*first.all, *denials]
         first.active = [*first.active, *denials]
         first.uses_tags |= any(test.condition.key.startswith(TAG) for rule in denials for test in rule.tests)
-        return Principal(self.user, (first, *self.layers[1:]), self.unique_name)
+        return self.changed(self.user, (first, *self.layers[1:]))
 
     @property
     def is_unlimited(self) -> bool:
@@ -281,14 +305,43 @@ class Principal:
         prefixes = {subject.prefix}
         scope = _Scope.ALL_BELOW
         if isinstance(subject, Below):  # one name is enough, so each longer prefix that a statement has is tried too
-            beginnings = (each.beginning for rule in self._rules(actions) for each in rule.patterns)
-            prefixes |= {each for each in beginnings if each.startswith(subject.prefix)}
+            prefixes |= self._prefixes_below(subject.prefix, actions)
             scope = _Scope.SOME_BELOW
         return any(
             self._held(prefix, scope, _UNKNOWN_TAGS) & actions & ON_OBJECTS
             or self._held(prefix, _Scope.ITSELF, _NO_TAGS) & actions & ~ON_OBJECTS
             for prefix in prefixes
         )
+
+    def _prefixes_below(self, prefix: str, actions: int) -> set[str]:
+        """The prefixes within this one at which a statement about one of these actions begins."""
+        beginnings = (each.beginning for rule in self._rules(actions) for each in rule.patterns)
+        return {each for each in beginnings if each.startswith(prefix)}
+
+    def history_in(self, prefix: str) -> list[str]:
+        """The prefixes within this one below which the principal has some history, each with one beginning."""
+        stamped = (each.prefix for each in self.since.beginnings if each.prefix.startswith(prefix))
+        prefixes = sorted({prefix, *stamped, *self._prefixes_below(prefix, _USUAL | PAST)})
+        return [each for each in prefixes if self._held(each, _Scope.SOME_BELOW, _UNKNOWN_TAGS) & PAST]
+
+    def has_whole_history(self, subject: str | Tagged) -> bool:
+        """Whether the user's own statements name dfs:GetHistory for a file, so that no beginning limits the right."""
+        rules = (rule for rule in self.layers[0].active if not rule.denies and rule.actions & _NAMED_HISTORY)
+        return self.admin or any(rule.applies(*_as_evaluated(Action.HISTORY.value, subject)) for rule in rules)
+
+    def has_versions(self, actions: int, subject: str | Tagged) -> bool:
+        """Whether each layer allows one of these actions by an IAM document.  That includes S3 versions, as in S3.
+        The conditions of a listing are left to the guard.
+        """
+
+        def opens(rule: _Rule) -> bool:
+            if rule.denies or rule.statement.is_rule or not rule.actions & actions:
+                return False
+            if actions & LISTINGS:
+                return rule.names(name_of(subject))
+            return rule.applies(*_as_evaluated(actions, subject))
+
+        return all(any(map(opens, layer.active)) for layer in self.layers)
 
     def may(self, rights: int, name: str) -> bool:
         """Whether the main action of one of these rights is allowed on a name, or on all that is in a folder."""

@@ -34,19 +34,25 @@ _OF_PUBLIC: dict[int, int] = {
     Right.DELETE: Action.DELETE.value,
 }
 _OF_RULES: dict[int, int] = {
-    Right.READ: PAST,
-    Right.WRITE: (Action.RESTORE | Action.STAT_PAST | Action.SET_HOLD).value,
-    Right.LIST: (Action.STAT_PAST | Action.LISTEN).value,
-    Right.DELETE: Action.STAT_PAST.value,
+    Right.WRITE: Action.SET_HOLD.value,
+    Right.LIST: Action.LISTEN.value,
     Right.MANAGE: (Action.PUT_HOLD | Action.PUT_NOTIFICATION).value,
 }
 """What a right gives beside the actions that are stored for it."""
 
+_HISTORY_OF_RULES: dict[int, int] = {
+    Right.READ: PAST,
+    Right.WRITE: Action.RESTORE.value,
+    Right.LIST: Action.STAT_PAST.value,
+}
+"""What a rule with ``read`` or ``list`` gave too, up to 0.8.0.  An account of that time keeps it until it changes."""
+
+_NEARLY_ALL = ON_OBJECTS & STORED_ACTIONS & ~(Action.DELETE | Action.ERASE).value
 _IMPLIED = {
     Action.PUT_HOLD.value: Action.SET_HOLD.value,
     Action.LIST.value: Action.LISTEN.value,
     (Action.PUT_VERSIONING | Action.PUT_LOCKING | Action.PUT_PUBLIC).value: Action.PUT_NOTIFICATION.value,
-    ON_OBJECTS & STORED_ACTIONS & ~(Action.DELETE | Action.ERASE).value: PAST,
+    _NEARLY_ALL: PAST,
 }
 _RIGHTS_OF = {actions_of(rights): rights for rights in range(1, Right.ALL | Right.MANAGE)}
 
@@ -65,9 +71,29 @@ def _sum(table: dict[int, int], rights: int) -> int:
     return found
 
 
-def rule_actions(rights: int) -> int:
-    """All actions that a rule with these rights allows."""
-    return actions_of(rights) | _sum(_OF_RULES, rights)
+def rule_actions(rights: int, with_history: bool = False) -> int:
+    """All actions that a rule with these rights allows.
+
+    :param with_history: it has its meaning of 0.8.0.
+    """
+    former = _sum(_HISTORY_OF_RULES, rights) if with_history and rights & (Right.READ | Right.LIST) else 0
+    return actions_of(rights) | _sum(_OF_RULES, rights) | former
+
+
+def _marked(statement: Statement) -> int:
+    """A statement's actions, with NAMED_HISTORY if it allows dfs:GetHistory by that name.  A policy of 0.8.0 lacks the
+    mark, so there it shows by the other actions being too few to imply the history.
+    """
+    actions = statement.actions
+    is_named = not statement.denies and actions & Action.HISTORY and actions & _NEARLY_ALL != _NEARLY_ALL
+    return actions | Action.NAMED_HISTORY.value if is_named else actions
+
+
+def rules_in(policy: NamedPolicy) -> list[Rule]:
+    """The rules that a policy was made of.  One that was made of a document has none."""
+    if policy.text or policy.origin or policy.statements:
+        return []
+    return [Rule(each.prefix, _RIGHTS_OF[each.actions]) for each in policy.allowed if each.actions in _RIGHTS_OF]
 
 
 def public_actions(rights: int) -> int:
@@ -88,21 +114,22 @@ def _by_prefix(denies: bool, actions: int, pattern: str, label: str, is_rule: bo
         yield Statement(denies, listings, (folder,), conditions=(below,), label=label, is_rule=is_rule)
 
 
-def of_rules(user: User) -> Iterator[Statement]:
-    """The statements that a user's own rules and rank stand for."""
+def of_rules(user: User, with_history: bool = False) -> Iterator[Statement]:
+    """The statements that a user's own rules and rank stand for.  ``with_history`` is as in :func:`rule_actions`."""
     if user.admin:
         yield Statement(False, ALL_ACTIONS, ("*",), label=f"the rank of {user.name}")
     for rule in (*user.rules, *[Rule("", Right.LIST.value)] * user.gateway):
-        yield from _by_prefix(False, rule_actions(rule.rights), escaped(rule.prefix), f"a rule of {user.name}", True)
+        actions = rule_actions(rule.rights, with_history and rule in user.rules)
+        yield from _by_prefix(False, actions, escaped(rule.prefix), f"a rule of {user.name}", True)
 
 
-def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
+def of_policy(policy: NamedPolicy, label: str = "", with_history: bool = False) -> Iterator[Statement]:
     """The statements of a named policy.  A policy that was made of rules has neither a text nor an origin, and means
-    what those rules mean.
+    what those rules mean.  ``with_history`` is as in :func:`rule_actions`.
     """
     for each in policy.statements:
         full_label = ", ".join(filter(None, (label, each.label)))
-        yield Statement(each.denies, each.actions, each.patterns, each.is_negated, each.conditions, full_label)
+        yield Statement(each.denies, _marked(each), each.patterns, each.is_negated, each.conditions, full_label)
     if policy.statements:  # its permits are only a summary
         return
 
@@ -110,7 +137,7 @@ def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
     for denies, permits in ((False, policy.allowed), (True, policy.denied)):
         for permit in permits:
             rights = _RIGHTS_OF.get(permit.actions, 0) if is_made_of_rules and not denies else 0
-            actions = rule_actions(rights) if rights else completed(permit.actions)
+            actions = rule_actions(rights, with_history) if rights else completed(permit.actions)
             pattern = OWN_NAME.join(map(escaped, permit.prefix.split(OWN_NAME)))
             yield from _by_prefix(denies, actions, pattern, label, bool(rights))
 

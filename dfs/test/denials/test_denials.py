@@ -99,7 +99,7 @@ class DenialTests(RightsCase):
     def test_complete(self):
         """Each action has requests or is known as a view, and a policy can name the action of each operation."""
         self.assertEqual(sorted([*SAME_EFFECT, *VIEWS]), sorted(ACTIONS))
-        named = 0
+        named = Action.NAMED_HISTORY.value  # a mark of how dfs:GetHistory was written, which no request needs
         for action in ACTIONS.values():
             named |= matching(action)
         self.assertEqual([action for action in Action if not action & named], [])

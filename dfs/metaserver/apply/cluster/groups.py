@@ -5,6 +5,7 @@ from collections import defaultdict
 from attrs import evolve
 
 from dfs.metaserver.apply.cluster import named_policies
+from dfs.metaserver.apply.cluster.beginnings import changing_rights
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.schema import GROUPS
 from dfs.metaserver.tables.transaction import Transaction
@@ -34,7 +35,9 @@ def change(state: Transaction, command: ChangeGroup) -> Done:
         raise BadRequest(f"a group may have {MAX_ATTACHED} policies", hint="put several of them into one")
     group = Group(name, members, policies, former.disabled if command.disabled is None else command.disabled)
     _check_counts([*others, group])
-    state.put(GROUPS, name, evolve(group, origin=command.origin))
+    staying = set(members) & set(former.members) if policies == former.policies else set()
+    with changing_rights(state, {*members, *former.members} - staying):
+        state.put(GROUPS, name, evolve(group, origin=command.origin))
     return Done()
 
 

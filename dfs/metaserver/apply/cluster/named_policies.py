@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from dfs.metaserver.apply.cluster.beginnings import changing_rights, holders_of
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.schema import NAMED_POLICIES, USERS
 from dfs.metaserver.tables.transaction import Transaction
@@ -18,7 +19,8 @@ def set_policy(state: Transaction, command: SetNamedPolicy) -> Done:
     if command.remove:
         _remove(state, name)
     elif is_policy_name(name):
-        store(state, command.policy)
+        with changing_rights(state, holders_of(state, name)):
+            store(state, command.policy)
     else:
         raise BadRequest(
             f"no policy can be called {quoted(name)}", hint="use up to 128 bytes, without blanks or commas"

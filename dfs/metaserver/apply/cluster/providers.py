@@ -6,6 +6,7 @@ its people's temporary keys, and holds the client's secret.  So it is sealed, ba
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.cluster import named_policies, users
+from dfs.metaserver.apply.cluster.beginnings import changing_rights
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import AccountRecord
 from dfs.metaserver.tables.schema import USERS
@@ -35,7 +36,8 @@ def set_provider(state: Transaction, command: commands.SetProvider) -> Done:
         key = former.keys[0]
     else:
         users.end_keys(state, former, list(former.keys))
-    state.put_account(name, AccountRecord(User(name), (key,), provider=provider))
+    with changing_rights(state, [name], confirms=True):
+        state.put_account(name, AccountRecord(User(name), (key,), provider=provider))
     return Done()
 
 

@@ -7,6 +7,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.cluster import groups, named_policies
+from dfs.metaserver.apply.cluster.beginnings import changing_rights
 from dfs.metaserver.apply.files import public_folders, settings
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
@@ -55,6 +56,11 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     """Add an access key to a user, who is created first if new.  The answer is remembered, so a client that retries
     gets the same key.
     """
+    with changing_rights(state, [command.user.name]):
+        return _add_key(state, command)
+
+
+def _add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     account = _new_account(state, command.user) if command.is_new else _account(state, command.user.name)
     name = account.user.name
     if command.is_new:
@@ -97,7 +103,8 @@ def restore_account(state: Transaction, command: commands.RestoreAccount) -> Don
     name = command.user.name
     if name != ADMIN.name and state.account(name) is None:
         named_policies.check_exist(state, command.terms.policies)
-        state.put_account(name, evolve(_new_account(state, command.user), terms=command.terms))
+        with changing_rights(state, [name]):
+            state.put_account(name, evolve(_new_account(state, command.user), terms=command.terms))
 
     account = _account(state, name)
     if account.user != command.user or evolve(account.terms, origin="") != evolve(command.terms, origin=""):
@@ -116,10 +123,11 @@ def restore_account(state: Transaction, command: commands.RestoreAccount) -> Don
 def change_key(state: Transaction, command: ChangeKey) -> Done:
     account = _account(state, command.name)
     former = _key(account, command.former)
-    _end_own_policy(state, former)
-    changed = _with_settings(state, former, command.settings)
-    keys = tuple(changed if key is former else key for key in account.keys)
-    state.put_account(command.name, evolve(account, keys=keys))
+    with changing_rights(state, [command.name]):
+        _end_own_policy(state, former)
+        changed = _with_settings(state, former, command.settings)
+        keys = tuple(changed if key is former else key for key in account.keys)
+        state.put_account(command.name, evolve(account, keys=keys))
     return Done()
 
 
@@ -130,7 +138,8 @@ def change_terms(state: Transaction, command: ChangeTerms) -> Done:
     if account.terms != command.former:
         raise PreconditionFailed(f"somebody else changed the rights of {command.name}", hint="try again")
     named_policies.check_exist(state, command.terms.policies)
-    state.put_account(command.name, evolve(account, terms=command.terms))
+    with changing_rights(state, [command.name]):
+        state.put_account(command.name, evolve(account, terms=command.terms))
     return Done()
 
 
@@ -141,7 +150,8 @@ def change(state: Transaction, command: ChangeUser) -> Done:
         raise BadRequest("the rights of admin cannot be changed", hint="add another user with `dfs user add`")
     if account.user != command.former:
         raise PreconditionFailed(f"somebody else changed the rights of {account.user.name}", hint="try again")
-    state.put_account(command.user.name, evolve(_as_own(account), user=command.user))
+    with changing_rights(state, [command.user.name], confirms=True):
+        state.put_account(command.user.name, evolve(_as_own(account), user=command.user))
     return Done()
 
 

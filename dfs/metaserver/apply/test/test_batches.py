@@ -40,6 +40,8 @@ from dfs.protocol.messages import (
     UploadsGranted,
 )
 from dfs.protocol.messages.files import DeleteFile
+from dfs.protocol.messages.users import ADMIN
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import ANYTHING, NOTHING, FileId, Generation, NodeNumber, file_digest
 from dfs.test.marks import slow
 
@@ -221,7 +223,11 @@ class TogetherTests(SynchronousTestCase):
         two = self.bench.store_file("two", 2)
         gone = GetFile("none", None)
         answer = open_files(
-            self.bench.machine.store, b"c" * 16, (GetFile("one", None), gone, GetFile(None, two.file_id)), NodeStates()
+            self.bench.machine.store,
+            b"c" * 16,
+            Principal(ADMIN),
+            (GetFile("one", None), gone, GetFile(None, two.file_id)),
+            NodeStates(),
         )
         found = [(file.info and file.info.name, file.chunk and file.chunk.index) for file in answer.files]
         self.assertEqual(found, [("one", 0), (None, None), ("two", None)])

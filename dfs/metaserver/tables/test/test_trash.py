@@ -42,5 +42,5 @@ class ListingTests(SynchronousTestCase):
 
     def test_token_shows_no_hidden_name(self):
         """A listing by name passes over what the user may not list."""
-        pages = self.pages(2, TrashOrder.BY_NAME, user=User("anna", (Rule("b/", Right.LIST.value),)))
+        pages = self.pages(2, TrashOrder.BY_NAME, user=User("anna", (Rule("b/", Right.ALL.value),)))
         self.assertEqual({page.token[:2] for page in pages}, {b"b/", b""})

@@ -612,6 +612,7 @@ ELSEWHERE = {
     Kind.HALF_MOVED: "dfs.client.importing.test.test_move.MoveTests.test_kills",
     Kind.WIDE_RULE: f"{_GATEWAY}.test_bucket_denials.UpgradeTests.test_rule",
     Kind.LOOSE_PUBLIC: f"{_GATEWAY}.test_public_folders.UpgradeTests.test_folder_is_gone",
+    Kind.OPEN_HISTORY: f"{_GATEWAY}.test_history_rights.UpgradeTests.test_reader",
     Kind.WEAK_DENY: f"{_GATEWAY}.test_bucket_denials.UpgradeTests.test_deny",
     Kind.EVENTS_LOST: f"{_GATEWAY}.test_events.SendingTests.test_lost_position",
     Kind.METADATA_DISK: f"{_SCENARIOS}.S49.test_the_leaders_disk_hangs",
