@@ -34,7 +34,8 @@ from dfs.gateway.console.call import Call, Document, selection
 from dfs.gateway.console.files import attachment
 from dfs.gateway.http import HttpError, Response, Write
 from dfs.gateway.memory import Share, busy, stream
-from dfs.protocol.messages import FileInfo, Right
+from dfs.protocol.messages import Action, FileInfo, Right
+from dfs.protocol.messages.rights import Throughout
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import LINK, SPECIAL
 from dfs.runtime.concurrency import gather, pause
@@ -129,15 +130,19 @@ class Outbox:
             await self._send(*pieces[start : start + 1000])
 
 
-async def _readers(call: Call, folder: str) -> tuple[Client, Client]:
+async def _readers(call: Call, folder: str, has_history: bool) -> tuple[Client, Client]:
     """The client that lists the files, and the one that reads them.
 
     The present is taken as a moment too, so a rename during the download leaves no file out.  Only the listing needs
-    the moment to stay complete: later it is enough that the listed files are still kept."""
+    the moment to stay complete: later it is enough that the listed files are still kept.  A user without the
+    history reads the present itself, so that a rename breaks the download off.
+    """
     if token := call.request.query.get("moment"):
         moment = past.moment_of(token, folder)
-    else:
+    elif has_history:
         moment = await call.fs.history.moment(folder)
+    else:
+        return call.fs, call.fs
     return call.fs.at(moment), call.fs.at(evolve(moment, is_exact=False))
 
 
@@ -150,10 +155,10 @@ async def _files(fs: Client, chosen: list[str]) -> AsyncIterator[FileInfo]:
                 yield info
 
 
-def _why_left_out(info: FileInfo, user: Principal) -> str:
+def _why_left_out(info: FileInfo, user: Principal, is_past: bool) -> str:
     """Why a file cannot be in the archive, or "".  A link could lead the next files out of the folder."""
     properties = properties_of(info)
-    if not user.may(Right.READ, info.name):
+    if not user.may(Right.READ, info.name) or (is_past and not user.allows(Action.HISTORY.value, info.name)):
         return "you may not read it"
     if target := properties.get(LINK):
         return f"it is a link to {_quoted(target)}"
@@ -179,8 +184,9 @@ async def _contents(call: Call) -> Contents:
     """Collect the files for an archive.  Raises HttpError for whatever can be refused before the first byte."""
     chosen = selection(call)
     folder = call.text("folder")
-    lister, reader = await _readers(call, folder)
     user = await principal_of(call.fs.users)
+    subjects = (Throughout(name) if name[-1:] in ("", "/") else name for name in chosen)
+    lister, reader = await _readers(call, folder, all(user.allows(Action.HISTORY.value, each) for each in subjects))
     names = []
     wanted = []
     notes = []
@@ -190,7 +196,7 @@ async def _contents(call: Call) -> Contents:
         relative = info.name.removeprefix(folder)
         if not relative and not info.size:
             continue  # the marker of the folder itself
-        if reason := _why_left_out(info, user):
+        if reason := _why_left_out(info, user, is_past=reader is not call.fs):
             notes.append(f"{_quoted(relative or info.name)} is left out: {reason}.")
             memory += 2 * len(notes[-1].encode())
         else:

@@ -323,8 +323,8 @@ async def _had_name(fs: Client, file_id: int, name: str) -> bool:
 
 async def restore(call: Call) -> Document:
     """
-    Restore files, as `dfs trash restore` does.  The former name needs the right to write, and any other the rights of a
-    move.
+    Restore files, as `dfs trash restore` does.  The former name needs the history and the right to write, and any other
+    also the rights of a move.
     """
 
     async def one(name: str, version: int) -> None:

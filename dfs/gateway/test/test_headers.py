@@ -292,12 +292,14 @@ class HeaderTests(GatewayCase):
         self.assertEqual(console("PUT file?name=box/k&replace=yes").status, 411)
 
     def test_console_needs_the_rights_of_the_command(self):
-        """Folders are made and moved without the right to list, and a file is restored with the right to write."""
+        """Folders are made and moved without the right to list, and a file is restored with the history."""
         mover = self.console(self.user("mover", Rule("box/", Right.READ | Right.WRITE | Right.DELETE)))
         self.assertEqual(mover("POST folder", {"parent": "box/", "name": "a"}).status, 200)
         self.assertEqual(mover("POST rename", {"source": "box/a/", "parent": "box/", "name": "b"}).status, 200)
+        owner = self.console(self.user("owner", Rule("box/", Right.ALL)))
         version = str(self.cluster.run(self.fs.delete("box/k")).file_id)
         writer = self.console(self.user("writer", Rule("box/", Right.WRITE | Right.LIST)))
-        self.assertEqual(writer("POST restore", {"files": [{"name": "box/mine", "version": version}]}).status, 403)
-        self.assertEqual(writer("POST restore", {"files": [{"name": "box/k", "version": version}]}).status, 200)
+        self.assertEqual(writer("POST restore", {"files": [{"name": "box/k", "version": version}]}).status, 403)
+        self.assertEqual(owner("POST restore", {"files": [{"name": "mine", "version": version}]}).status, 403)
+        self.assertEqual(owner("POST restore", {"files": [{"name": "box/k", "version": version}]}).status, 200)
         self.assertEqual(self.get("k"), b"kept")

@@ -46,12 +46,17 @@ class BeginningTests(HistoryCase):
         """An undo to a moment before some of the rights is refused, or it would take a replaced file for a new one."""
         ann = self.add("ann", "box/own/:all")
         self.do(self.fs.upload(b"first", "box/new/a"))
+        self.do(self.fs.upload(b"own", "box/own/a"))
         moment = self.do(self.fs.history.moment("box/"))
         self.do(self.fs.upload(b"second", "box/new/a", replace=True))
         self.do(self.users.change("ann", ["box/own/:all", "box/new/:all"]))
         self.denied(ann.history.undo("box/", moment, delete=True))
         self.assertEqual(self.do(ann.read("box/new/a")), b"second")
         self.assertFalse(self.do(ann.history.undo("box/own/", moment, delete=True)).failed)
+        self.assertTrue(self.do(ann.at(moment).folders.exists("box/")))
+
+        self.do(self.users.change("ann", ["box/own/:all", "box/:list", "box/new/:delete"]))
+        self.denied(ann.history.undo("box/", moment, delete=True))
 
     def test_policies(self):
         """``s3:*`` has a beginning, and a lifted Deny is a new right.  Only dfs:GetHistory by name has none."""

@@ -33,9 +33,10 @@ class HistoryRequests:
         self._database = services.database
         self._leading = leading
 
-    async def moment(self, request: m.GetMoment) -> m.Moment:
+    async def moment(self, request: m.GetMoment, user: Principal) -> m.Moment:
         leader = self._leading()
-        if request.wall_ms is not None:  # no stamp is given out that the tables have not reached
+        # No stamp is given out that the tables have not reached, and the present does not lie before a sign-in.
+        if request.wall_ms is not None or user.since.signed_in_ms:
             await leader.record_time()
         latest_ms = self._services.wall_ms() + AHEAD_MS
         return await self._database.read(history.get_moment, request, latest_ms, leader.now_ms())

@@ -19,11 +19,12 @@ from dfs.metaserver.tables import clock, history, queries, schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER, FileRecord, Holder
 from dfs.protocol.errors import BadRequest, PermissionDenied
-from dfs.protocol.messages import Action
+from dfs.protocol.messages import Action, ListFiles
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.mirror_targets import MAX_MIRRORS
 from dfs.protocol.messages.mirrors import mirrored_prefix
-from dfs.protocol.messages.rights import GET, Tagged
+from dfs.protocol.messages.permits import PAST
+from dfs.protocol.messages.rights import DELETE, GET, Tagged
 from dfs.protocol.rights.beginnings import beginning_of
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import TAG, Properties, When
@@ -107,7 +108,8 @@ class Reach:
 
     def has_moment(self, folder: str, stamp: int) -> bool:
         """Whether the user reaches some name of a folder at a moment."""
-        return self.runs_mirror(folder) or any(self._began_by(each, stamp) for each in self._user.history_in(folder))
+        parts = self._user.prefixes_with(PAST, folder)
+        return self.runs_mirror(folder) or any(self._began_by(each, stamp) for each in parts)
 
     def _began_by(self, name: str, stamp: int) -> bool:
         return self._beginning(name) <= stamp or self._is_unlimited(Tagged(name, ()))
@@ -117,22 +119,31 @@ class Reach:
         if when.version_id is None and not when.is_deleted and not self._began_by(name, when.stamp):
             raise self._too_early(name)
 
-    def check_listing(self, prefix: str, delimiter: str, when: When) -> None:
+    def check_listing(self, request: ListFiles, when: When) -> None:
         """Raises PermissionDenied unless the user may list a prefix at a moment.
 
-        A listing of all names below the prefix must lack none that the user could restore, or an undo would take the
-        present file for an added one.  A listing by folders is refused only if all rights in it are too new.
+        A listing of all names must hide none that the user may delete, or an undo would take the present file for an
+        added one.  A listing by folders, or of one name, is refused only if the user reaches nothing in it.
         """
+        prefix = request.prefix
         if self.runs_mirror(prefix):
             return
-        parts = self._user.history_in(prefix)
+        parts = self._user.prefixes_with(PAST, prefix)
         if not parts:
-            message = f"permission denied: {self._user.name} may not see the history of {quoted(prefix or '*')}"
-            raise PermissionDenied(message, _ASK_ADMIN)
+            raise self._no_history(prefix)
+        if when.is_deleted:
+            return
 
-        late = [] if when.is_deleted else [each for each in parts if not self._began_by(each, when.stamp)]
-        if late == parts or (late and not delimiter):
+        is_whole = not request.delimiter and request.limit > 1
+        late = [each for each in parts if not self._began_by(each, when.stamp)]
+        if late == parts or (late and is_whole):
             raise self._too_early(late[0])
+        if is_whole and (blind := set(self._user.prefixes_with(DELETE, prefix)).difference(parts)):
+            raise self._no_history(min(blind))
+
+    def _no_history(self, prefix: str) -> PermissionDenied:
+        message = f"permission denied: {self._user.name} may not see the history of {quoted(prefix or '*')}"
+        return PermissionDenied(message, _ASK_ADMIN)
 
     def _too_early(self, name: str) -> PermissionDenied:
         message = f"permission denied: {self._user.name} got the rights to {quoted(name or '*')} after that moment"
@@ -169,7 +180,7 @@ class Reach:
     def _is_blind(self) -> bool:
         """Whether the user reaches no row at all, so that none needs to be read."""
         user = self._user
-        return not (self._mirrored or user.history_in("") or user.has_policies)
+        return not (self._mirrored or user.prefixes_with(PAST, "") or user.has_policies)
 
     def _shows(self, key: bytes, value: bytes) -> bool:
         if key[:1] == schema.FORMER.letter:

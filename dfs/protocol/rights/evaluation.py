@@ -318,11 +318,13 @@ class Principal:
         beginnings = (each.beginning for rule in self._rules(actions) for each in rule.patterns)
         return {each for each in beginnings if each.startswith(prefix)}
 
-    def history_in(self, prefix: str) -> list[str]:
-        """The prefixes within this one below which the principal has some history, each with one beginning."""
+    def prefixes_with(self, actions: int, prefix: str) -> list[str]:
+        """The prefixes within this one below which the principal has one of these actions on some files.  The answer
+        has each prefix at which the history or its beginning may change.
+        """
         stamped = (each.prefix for each in self.since.beginnings if each.prefix.startswith(prefix))
         prefixes = sorted({prefix, *stamped, *self._prefixes_below(prefix, _USUAL | PAST)})
-        return [each for each in prefixes if self._held(each, _Scope.SOME_BELOW, _UNKNOWN_TAGS) & PAST]
+        return [each for each in prefixes if self._held(each, _Scope.SOME_BELOW, _UNKNOWN_TAGS) & actions]
 
     def has_whole_history(self, subject: str | Tagged) -> bool:
         """Whether the user's own statements name dfs:GetHistory for a file, so that no beginning limits the right."""

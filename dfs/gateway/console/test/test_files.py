@@ -72,6 +72,14 @@ class ConsoleCase(GatewayCase):
     def moment(self):
         return self.call("GET moment", **BOX, when="now")["token"]
 
+    def historian(self, rights):
+        """The console of a user who has these rights, and dfs:GetHistory."""
+        history = {"Effect": "Allow", "Action": "dfs:GetHistory", "Resource": "*"}
+        self.cluster.run(self.fs.users.set_policy("history", json.dumps({"Statement": [history]}).encode()))
+        console = self.user_with(rights)
+        self.cluster.run(self.fs.users.change_terms(f"user{rights}", attach="history"))
+        return console
+
     def user_with(self, rights, prefix="box/"):
         return self.console(self.user(f"user{rights}", Rule(prefix, rights)))
 
@@ -111,7 +119,7 @@ class PastTests(ConsoleCase):
         self.store("box/a", "box/ab", "box/c", "box/new", content=b"2")
         one = self.call("POST compare", **request | {"names": ["a"]})
         self.assertEqual(one["first"], [{"name": "box/a", "kind": "replaced"}])
-        reader = self.user_with(Right.READ | Right.LIST)
+        reader = self.historian(Right.READ | Right.LIST)
         preview = self.call("POST compare", by=reader, **request)
         self.assertEqual((preview["files"], preview["may_restore"]), ({"replaced": 3, "added": 1}, False))
         request |= {"seen": preview["seen"], "delete": True}
@@ -148,6 +156,7 @@ class PastTests(ConsoleCase):
         self.store("top/old", "top/a/1", "top/a/2", "top/b", "box/kept")
         self.delete("top/old")
         self.wait(40)
+        stranger = self.user_with(Right.ALL)
         self.store("top/b", "box/kept", content=b"2")
         before = self.contents("top/")
         self.delete(*before)
@@ -157,7 +166,7 @@ class PastTests(ConsoleCase):
         )
         self.assertIn("replaced_by", rows[1])
         self.assertEqual([row["name"] for row in self.call("GET deleted", search="A/")["entries"]], ["top/a/"])
-        stranger, span = self.user_with(Right.ALL), {"folder": "top/", "first": rows[0]["first"], "last": rows[0]["at"]}
+        span = {"folder": "top/", "first": rows[0]["first"], "last": rows[0]["at"]}
         self.assertEqual(
             [row["name"] for row in self.call("GET deleted", by=stranger, search="")["entries"]], ["box/kept"]
         )
@@ -277,8 +286,8 @@ class PastTests(ConsoleCase):
         """They find their own deleted versions, and learn nothing of the past of the whole bucket."""
         self.call("POST versioning", **BOX, on=True)
         self.store("box/own/a", "box/own/b", "box/other")
-        self.delete("box/own/a", "box/other")
         user = self.user_with(Right.ALL, "box/own/")
+        self.delete("box/own/a", "box/other")
         rows = self.call("GET deleted", by=user, search="")["entries"]
         self.assertEqual([row["name"] for row in rows], ["box/own/a"])
         self.assertEqual([self.call("GET settings", by=by, **BOX)["past"]["versions"] for by in (None, user)], [4, 0])
@@ -287,11 +296,10 @@ class PastTests(ConsoleCase):
         """What is deleted in a bucket with versions is listed and restored too, although it is not in the trash."""
         self.call("POST versioning", **BOX, on=True)
         self.store("box/a/1", "box/a/2", "box/b")
-        before = self.contents()
+        before, writer = self.contents(), self.user_with(Right.ALL)
         self.delete(*before)
         file, folder = self.call("GET deleted", search="")["entries"]
         self.assertEqual([each["size"] for each in self.call("GET versions", name="box/b")["versions"]], [None, 5])
-        writer = self.user_with(Right.WRITE | Right.LIST)
         self.call("POST restore", by=writer, files=[file])
         self.call("POST restore-folder", by=writer, folder=folder["name"], first=folder["first"], last=folder["at"])
         self.assertEqual(self.contents(), before)

@@ -166,7 +166,7 @@ class HomeTests(ConsoleCase):
         self.store("box/a", "box/b", content=b"123")
         self.delete("box/b")
         self.cluster.run(self.fs.folders.set_quota("box", 100))
-        reader = self.user_with(Right.READ | Right.LIST)
+        reader = self.historian(Right.READ | Right.LIST)
         self.assertEqual(self.call("GET may", by=reader, **BOX)["quota"], {"used": 3, "limit": 100})
         self.assertEqual(self.may(reader, "box/"), {"read", "settings"})
         self.assertEqual(self.may(None, "box/"), {"read", "write", "delete", "publish", "settings"})
