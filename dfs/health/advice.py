@@ -863,7 +863,7 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     if kind is ProblemKind.WEAK_DENY:
         return [_store_policy_again(subject[:-1])]
     if kind is ProblemKind.UNNAMED_KEY:
-        return _settle_key(subject)
+        return [_settle_key(subject)]
     if kind is ProblemKind.RETIRED_KEY:
         return [_renew_key(subject, layout)]
     if kind is ProblemKind.UNUSED_FOLDER:
@@ -875,12 +875,12 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     return [CURES[kind]] if kind in CURES else []
 
 
-def _settle_key(access_key: str) -> list[Advice]:
+def _settle_key(access_key: str) -> Advice:
+    """Both ways are in one advice, because a notice and `dfs status --check` show only the first."""
     key = f"--key={access_key}"
-    return [
-        Advice("If no program needs this key, revoke it.", commands=(("dfs", "user", "revoke", "admin", key),)),
-        Advice("Or confirm that it stays.", commands=(("dfs", "user", "enable", "admin", key),)),
-    ]
+    keep = shlex.join(["dfs", "user", "enable", "admin", key])
+    text = f"If your programs need this key, confirm it with `{keep}`. Otherwise revoke it."
+    return Advice(text, commands=(("dfs", "user", "revoke", "admin", key),))
 
 
 def _store_policy_again(bucket: str) -> Advice:

@@ -110,8 +110,7 @@ class ChangedVariablesTests(SynchronousTestCase):
         self.assertLessEqual({each.kind for each in problems}, {ProblemKind.UNNAMED_KEY})
         return {each.subject: each for each in problems}
 
-    def follow(self, advice):
-        (words,) = advice.commands
+    def type(self, words):
         self.assertEqual(self.do(user.user(self.fs, parse(words[1:]))), 0)
 
     @slow
@@ -128,8 +127,8 @@ class ChangedVariablesTests(SynchronousTestCase):
         self.assertEqual(self.start(self.SECOND)[0], {"minioadmin", "needed", "owner"})
         problems = self.unnamed()
         self.assertEqual(set(problems), {"minioadmin", "needed"})
-        self.follow(problems["minioadmin"].advice[0])
-        self.follow(problems["needed"].advice[1])
+        self.type(*problems["minioadmin"].advice[0].commands)
+        self.type(problems["needed"].sentence.split("confirm it with `")[1].partition("`")[0].split())
 
         self.do(self.fs.users.new_key("admin", s3_keys=("by-hand", "another secret")))
         self.assertEqual((self.start(self.SECOND)[0], self.unnamed()), ({"needed", "owner", "by-hand"}, {}))
