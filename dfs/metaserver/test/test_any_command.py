@@ -13,7 +13,8 @@ from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.protocol.errors import DFSError
 from dfs.protocol.levels import LEVEL
-from dfs.protocol.messages import BeginRebuild, Operation
+from dfs.protocol.messages import BeginRebuild, Operation, SetPublic
+from dfs.protocol.rights.statements import check_limits
 from dfs.protocol.values import HISTORY_SHIFT, FileId, Generation
 from dfs.raft.interfaces import Command
 
@@ -57,7 +58,12 @@ class Strange:
             self.apply(commands.RegisterNode(name, name.encode().ljust(16, b"."), f"{name}:1", ""))
 
     def apply(self, command: commands.Command) -> None:
-        """What cannot be written is never proposed."""
+        """What cannot be written is never proposed, nor is a bucket policy that the leader's check refuses."""
+        if isinstance(command, SetPublic) and command.policy:
+            try:
+                check_limits(command.policy.statements)
+            except DFSError:
+                return
         try:
             entry = self.bench.entry(command)
         except Malformed:
