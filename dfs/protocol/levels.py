@@ -63,7 +63,6 @@ DISK_STATS_LEVEL = LEVEL_9  # a chunk server reports its disk's errors, damaged 
 SLOW_DISK_LEVEL = LEVEL_9  # a heartbeat has the disk's sync time, and readers and the status are told of slow disks
 DEFAULT_HISTORY_LEVEL = LEVEL_9  # buckets inherit a window of history and schedules of snapshots
 MESSAGE_LEVEL = LEVEL_9  # a gateway sends an admin's own message to the targets of notifications
-STORED_TARGET_LEVEL = LEVEL_9  # the tables keep a mirror's target and its left-out buckets; `dfs serve` runs it
 SITE_LEVEL = LEVEL_9  # the census counts the lost sites that are survived, and a witness tells its site
 CROWDING_LEVEL = LEVEL_9  # the leader may put more shards on a machine than the policy says, if the others are full
 REBOOT_LEVEL = LEVEL_9  # a chunk server says that it stops, and repair waits for a whole machine

@@ -10,7 +10,6 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER, FolderRecord, TargetRecord, WholeRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound
-from dfs.protocol.levels import STORED_TARGET_LEVEL
 from dfs.protocol.messages.mirror_targets import MAX_MIRROR_TEXT, MAX_MIRRORS
 from dfs.protocol.messages.mirrors import (
     ALL_BUCKETS,
@@ -46,8 +45,6 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
 
     def is_test_due(mirror: Mirror, test: m.BackupTest | None) -> bool:
         if head is None or not mirror.position or mirror.doubted == RESTORED:
-            return False
-        if schema.MEMBERS.get(store, schema.pin_of(STORED_TARGET_LEVEL)) is None:  # the outcome could not be stored
             return False
         now_ms = max(time_ms, head.time_ms)
         if test is None:
