@@ -98,8 +98,8 @@ async def stolen_key(env: Environment) -> None:
     await files.versions.enable("photos")
     await files.history.create_snapshot("photos", "clean")
     before = await _tree(files)
-    moment = await files.history.moment("photos/")
     thief = await _user(env, "eve", "all")
+    moment = await files.history.moment("photos/")
     await _wreck(thief)
     for version in [each async for each in thief.versions.list("photos/")]:
         await thief.versions.erase(version.name, version.version_id)
