@@ -20,7 +20,7 @@ from dfs.codec.fields import U64
 from dfs.codec.record import record
 from dfs.protocol.messages import Action, NamedPolicy, Permit, Right, Statement, User
 from dfs.protocol.patterns import Pattern, overlap
-from dfs.protocol.values import Name
+from dfs.protocol.values import MAX_NAME, Name
 
 MAX_BEGINNINGS = 256  # of one user.  With more prefixes than that, each change lets all rights begin anew
 MAX_BEGINNING_BYTES = 16 << 10  # the same, of those prefixes together
@@ -119,6 +119,7 @@ def advanced(former: Sequence[Beginning], before: Grants, after: Grants, stamp: 
         return tuple(former)
 
     prefixes = {each.prefix for each in former} | {each.prefix for each in gains | before.allowed | before.denied}
+    prefixes = {each for each in prefixes if len(each.encode()) <= MAX_NAME}  # a pattern can be longer than any name
     if len(prefixes) > MAX_BEGINNINGS or sum(len(each.encode()) for each in prefixes) > MAX_BEGINNING_BYTES:
         return (Beginning("", stamp, stamp, stamp, stamp),)
 

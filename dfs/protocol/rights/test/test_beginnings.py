@@ -2,8 +2,10 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.codec.compile import Codec
 from dfs.protocol.messages import NamedPolicy, Permit, Right, Rule, Statement, User
-from dfs.protocol.rights.beginnings import MAX_BEGINNINGS, Grants, advanced, beginning_of, grants_of
+from dfs.protocol.rights.beginnings import MAX_BEGINNINGS, Beginning, Grants, advanced, beginning_of, grants_of
+from dfs.protocol.values import MAX_NAME
 
 ALL, READ = Right.ALL.value, Right.READ.value
 PICTURES = NamedPolicy("p", statements=(Statement(False, ALL, ("a/*.jpg",)),))
@@ -45,3 +47,11 @@ class BeginningTests(SynchronousTestCase):
         self.assertEqual(len(after(*(having((f"{number}/", ALL)) for number in range(20)))), 1)
         many = having(*((f"{number}/", ALL) for number in range(MAX_BEGINNINGS + 1)))
         self.assertEqual([(each.prefix, each.history) for each in after(having(("0/", ALL)), many)], [("", 2)])
+
+    def test_pattern_longer_than_a_name(self):
+        """It matches no file, and gets no beginning, which the tables could not store."""
+        statement = Statement(False, ALL, ("a/*", "b/" + "x" * MAX_NAME + "*"))
+        found = after(having(policies=[NamedPolicy("long", statements=(statement,))]))
+        for each in found:
+            Codec(Beginning, version=1).encode(each)
+        self.assertEqual([each.prefix for each in found], ["a/"])
