@@ -34,7 +34,7 @@ def tie(state: Transaction, command: SetPublic, policy: PublicPolicy) -> PublicP
     upgrade(state, command.folder)
     present = state.folder(command.folder).settings.public.policy
     tied = policy.with_ties((*(present.tied or ()), command.prefix), present.unclear)
-    if command.prefix in (tied.tied or ()):
+    if command.prefix in _opened(policy, command.folder):
         _make_marker(state, folder_of(command.prefix))
     return tied
 
@@ -53,7 +53,7 @@ def upgrade(state: Transaction, bucket: str) -> None:
         return
     own = state.folder(bucket).settings
     policy = own.public.policy
-    prefixes = [rule.prefix for rule in policy.rules]
+    prefixes = _opened(policy, bucket)
     tied = [each for each in prefixes if _exists(state, folder_of(each))]
     properties = own.properties or Properties()
     if properties.get(IMPORT_KEY) or properties.get(MOVED_KEY):
@@ -62,6 +62,11 @@ def upgrade(state: Transaction, bucket: str) -> None:
     for prefix in tied:
         _make_marker(state, folder_of(prefix))
     settings.change(state, bucket, public=evolve(own.public, policy=policy.with_ties(tied, prefixes)))
+
+
+def _opened(policy: PublicPolicy, bucket: str) -> list[str]:
+    """The prefixes of the rules that give a right within this bucket.  A stored policy may have others."""
+    return [rule.prefix for rule in policy.rules if rule.rights and rule.prefix.startswith(bucket)]
 
 
 def _exists(state: Transaction, folder: str) -> bool:

@@ -169,3 +169,14 @@ class UpgradeTests(PublicCase):
         self.store_policy(m.PublicPolicy((m.Rule("a/pub/", READ),)))
         self.upgrade()
         self.assertEqual(self.public().policy.unclear, ("a/pub/",))
+
+    def test_rule_without_a_right(self):
+        """Such a rule may name anything, and opens nothing.  It gets no tie and no marker, and stops no upkeep."""
+        self.store("b/in/1")
+        idle = m.Rule("b/in/", 0), m.Rule("none/", 0), m.Rule("x", 0)
+        self.store_policy(m.PublicPolicy((m.Rule("a/pub/", READ), *idle)))
+        self.upgrade()
+        self.assertEqual(self.public().policy.tied, ("a/pub/",))
+        for rule in idle:
+            self.do(m.SetPublic, "a/", m.PublicPolicy((rule,)), 0, self.public().rules("a/"), None, rule.prefix)
+        self.assertEqual([name for name in self.names() if name.endswith("/")], ["a/pub/"])
