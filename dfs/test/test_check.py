@@ -391,6 +391,7 @@ class RunnerTests(TreeCase):
             self.ends(self.check("planted"), code, last_line)
         self.assertFalse((self.tree / "planted/proven.txt").exists())
 
+    @slow
     def test_patch_does_not_apply(self) -> None:
         """The lint names a planted bug whose patch no longer fits."""
         self.plant()
