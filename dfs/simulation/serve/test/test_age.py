@@ -2,6 +2,7 @@
 
 from dfs.protocol import lineage
 from dfs.serve.contents import SET_ASIDE
+from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.owner import record_of
 from dfs.simulation.serve.test.test_data_disks import DataDiskCase
@@ -17,7 +18,8 @@ class AgeCase(DataDiskCase):
 
     def grow_old(self, nas, *paths):
         for _ in range(RUNS + 1):
-            self.boot(nas, *paths)
+            self.power_cycle(nas, *paths)
+            self.settle(4 * DEAD_AFTER)
             self.store()
 
     def problems(self):
@@ -72,7 +74,7 @@ class OldStateTests(AgeCase):
     def test_machine_that_was_off(self):
         """It follows the others.  Its member is set aside, because nothing proves that Raft may overwrite it."""
         first, second, away = self.machine(2), self.machine(1), self.machine(1)
-        self.wait()
+        self.settle()
         away.cut_power()
         for _ in range(RUNS + 1):
             second.cut_power()

@@ -167,14 +167,14 @@ class BackupOfOutvotingMembersTests(BranchCase):
     def setUp(self):
         super().setUp()
         machines = [self.machine(1) for _ in range(3)]
-        self.wait()
+        self.settle()
         self.image = self.owner.take_image()
         for _ in range(3):
             for each in machines:
                 each.cut_power()
             for each in machines:
                 each.start()
-            self.wait()
+            self.settle()
         name = self.ask(lambda client: client.membership.members()).leader
         (self.leader,) = (each for each in machines if name in each.state.own_members)
         self.others = [each for each in machines if each is not self.leader]
@@ -230,7 +230,7 @@ class PutBackBeforeRecoveryTests(BranchCase):
     def setUp(self):
         super().setUp()
         self.first, self.second, self.third = (self.machine(disks) for disks in (2, 1, 1))
-        self.wait()
+        self.settle()
         self.image = self.owner.take_image()
         for each in self.owner.machines:
             each.cut_power()
@@ -272,7 +272,7 @@ class PutBackBeforeRecoveryTests(BranchCase):
         """Its rename is left only in the folder that it had recovered from.  It does not follow another recovery."""
         for each in self.owner.machines:
             each.start()
-        self.wait()
+        self.settle()
         name = self.renamed(self.third)
         self.wait(2.0)
         for each in self.first, self.second:
@@ -475,7 +475,7 @@ class StandInTests(BranchCase):
             each.start()
         self.wait()
         self.do(self.owner.recover(nas, f"{ONE}/metadata"))
-        self.wait(SEARCH_INTERVAL + DEAD_AFTER)
+        self.wait_for_one_branch(spare, nas, SEARCH_INTERVAL + DEAD_AFTER)
         self.assertEqual((spare.state.config.epoch, self.names_at(spare)[0]), (0, name))
 
     def returns_beside_a_stand_in(self, path):

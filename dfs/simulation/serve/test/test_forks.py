@@ -271,7 +271,7 @@ class PutBackTests(ForkCase):
         image = self.owner.take_image()
         self.machine(1)
         self.machine(1)
-        self.wait()
+        self.settle()
         name = self.renamed(founder)
         self.put_back(image, founder, ONE)
         self.wait()
@@ -282,7 +282,7 @@ class PutBackTests(ForkCase):
         founder = self.machine(1)
         image = self.owner.take_image()
         other, lost = self.machine(1), self.machine(1)
-        self.wait()
+        self.settle()
         name = self.renamed(other)
         lost.cut_power()
         self.put_back(image, founder, ONE)
@@ -295,7 +295,7 @@ class PutBackTests(ForkCase):
     def test_third_machine_returns_with_more(self):
         """Two were put back, and serve.  Status offers the side of the third, which has a rename (S85)."""
         *restored, third = (self.machine(1) for _ in range(3))
-        self.wait()
+        self.settle()
         image = self.owner.take_image()
         name = self.renamed(third)
         third.cut_power()
@@ -313,7 +313,7 @@ class PutBackTests(ForkCase):
     def test_former_leader_is_elected_by_a_restored_member(self):
         """It was cut off and has run on, so only a new run tells its changes from those of the third member (S85)."""
         cut_off, restored, third = (self.machine(1) for _ in range(3))
-        self.wait()
+        self.settle()
         self.ask(lambda client: client.membership.transfer(record_of(third.drives[ONE]).member))
         self.wait(SETTLED)
         image = self.owner.take_image()
@@ -434,7 +434,7 @@ class PutBackTests(ForkCase):
         self.wait()
         other.start()
         third.start()
-        self.wait(SEARCH_INTERVAL + 2 * DEAD_AFTER)
+        self.wait_for_one_branch(founder, other, SEARCH_INTERVAL + 2 * DEAD_AFTER)
         self.assertEqual({*founder.state.config.members}, {*other.state.config.members})
         self.assertEqual(self.names()[0], name)
 
@@ -547,7 +547,7 @@ class PutBackTests(ForkCase):
         kinds = {problem.kind for problem in self.do(self.owner.health(other)).problems}
         self.assertEqual(kinds & {ProblemKind.MACHINE, ProblemKind.SPLIT_BRAIN}, {ProblemKind.SPLIT_BRAIN})
         self.assertTrue(self.do(self.owner.reunite()))
-        self.wait(SEARCH_INTERVAL + 3 * DEAD_AFTER)
+        self.wait_for_one_branch(founder, other, SEARCH_INTERVAL + 3 * DEAD_AFTER)
         self.assertEqual(founder.state.config.epoch, other.state.config.epoch)
         self.assertIn(name, self.names())
         self.assertEqual(self.do(self.owner.problems(ProblemKind.SPLIT_BRAIN)), [])

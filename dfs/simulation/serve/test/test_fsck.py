@@ -52,7 +52,7 @@ class MissingDiskTests(ServeCase):
         self.assertIn("bring back any missing disk first", closing(self.check(), "", False))
 
         other.start()
-        self.wait(10 * DEAD_AFTER)
+        self.settle(10 * DEAD_AFTER)
         self.assertEqual(self.check().damages, {})
 
     def check(self):

@@ -23,6 +23,7 @@ from dfs.simulation.cluster.disk_view import clone, peek
 from dfs.simulation.faults.tables import fail_a_check
 from dfs.simulation.serve.ageing import regains_voters
 from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.test.test_branches import BranchCase
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
@@ -101,7 +102,7 @@ class LostTablesTests(LostTablesCase):
         """No machine has a majority of the logs (S82)."""
         self.backed_up(1, 1, 1)
         self.damage()
-        self.wait(90.0)
+        self.settle(90.0)
         self.check_whole()
 
     def test_other_disk_is_dead(self):
@@ -325,7 +326,7 @@ class LostTablesTests(LostTablesCase):
         self.wait(100.0)
         self.assertNotIn("No change is missing", " ".join(leader.messages))
         self.recover(leader)
-        self.wait()
+        self.settle()
         self.assertEqual(sorted(self.ask(self.owner.read_all)), ["files/last"])
 
     def test_room_is_made(self):
@@ -396,7 +397,8 @@ class LostTablesTests(LostTablesCase):
             nas.drives[ONE].files.remove_tree(f"{FOLDER}/{ASIDE}")
             self.damage()
             self.boot(nas, ONE)
-            self.boot(nas, ONE)
+            self.power_cycle(nas, ONE)
+            self.settle()
             self.check_whole()
             if done:
                 break
@@ -447,9 +449,11 @@ class LearnerTests(LostTablesCase):
         self.nas = nas = self.machine(3)
         self.no_promotion = self.patch(reconciler, "MAX_UNAPPLIED", NEVER_CAUGHT_UP)
         self.boot(nas, voter)
-        self.recover(nas)
+        self.do(self.owner.recover(nas))
+        self.settle()
         nas.mount(learner)
-        self.wait()
+        self.wait_until(lambda: len(nas.state.config.members) == 2)
+        self.wait(DEAD_AFTER)  # in which the learner catches up
         self.ask(lambda client: client.backups.make())
         self.ask(lambda client: client.rename("files/00", "files/renamed"))
         self.wait(2.0)
@@ -531,7 +535,7 @@ class RestoredElsewhereTests(LostTablesCase, BranchCase):
         self.assertEqual([len(self.forks_at(each)) for each in (self.nas, third)], [1, 1])
 
         self.type_advice(self.nas, 1, on=third)
-        self.wait(SEARCH_INTERVAL)
+        self.wait_for_one_branch(self.nas, third, SEARCH_INTERVAL)
         self.assert_one_branch([*old, third])
         self.assertEqual(self.names_at(self.nas), ["files/00"])
 
@@ -574,7 +578,8 @@ class RestoredElsewhereTests(LostTablesCase, BranchCase):
         self.assertTrue(self.forks_at(nas))
 
         self.do(self.owner.recover(learner, f"{ONE}/{METADATA}"))
-        self.wait(SEARCH_INTERVAL)
+        self.wait_until(lambda: nas.state.config.epoch == learner.state.config.epoch, SEARCH_INTERVAL)
+        self.wait(DEAD_AFTER)
         self.assertEqual(self.names_at(nas), ["files/renamed"])
 
     def test_nobody_has_tables(self):
@@ -583,6 +588,7 @@ class RestoredElsewhereTests(LostTablesCase, BranchCase):
         self.backed_up(1, 1, 1)
         self.damage()
         self.wait()
-        self.recover(self.nas)
+        self.do(self.owner.recover(self.nas))
+        self.settle()
         self.assertEqual(self.names_at(self.nas), ["files/00"])
         self.assert_one_branch(self.owner.machines)

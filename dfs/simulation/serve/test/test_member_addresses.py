@@ -15,7 +15,7 @@ class MemberAddressTests(ServeCase):
         self.image = self.owner.take_image()  # while the data disk has a member, from which a clone can recover
         for _ in range(others - 1):
             self.machine(1)
-        self.wait()
+        self.settle()
         leader = record_of(home.drives[home.metadata]).member
         self.assertEqual(self.ask(lambda client: client.membership.members()).leader, leader)
         return home, leader
@@ -82,7 +82,7 @@ class MemberAddressTests(ServeCase):
         port = record_of(first.drives[ONE]).member_port
         self.patch(Machine, "_member_port", lambda machine: port)
         self.ask(lambda client: client.membership.remove(record_of(second.drives[ONE]).member))
-        self.wait()
+        self.settle()
         self.assertEqual(record_of(second.drives[ONE]).member_port, port)
 
         self.patch(Machine, "_member_port", lambda machine: port + 100)

@@ -128,7 +128,7 @@ class MetadataDiskTests(ServeCase):
         is deleted from it."""
         self.machine(3)
         other = self.machine(1, has_ssd=True)
-        self.wait()
+        self.settle()
         self.assertEqual(self.seats()[1], "ssd")
         self.assertTrue(self.do(self.owner.retire("nasb-1", 120.0)))
         self.wait()

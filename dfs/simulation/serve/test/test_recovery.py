@@ -35,6 +35,7 @@ from dfs.simulation.serve.events import YEAR
 from dfs.simulation.serve.hunt import Hunt, run_hunt
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.owner import record_of
+from dfs.simulation.serve.test.settling import Settling
 from dfs.simulation.world.host import World
 
 ONE, TWO, THREE = (f"/mnt/{number}" for number in (1, 2, 3))
@@ -61,7 +62,27 @@ class ServeCase(SynchronousTestCase):
         return self.owner.machines[-1]
 
     def wait(self, seconds=3 * DEAD_AFTER):
+        """Let the whole time pass: for a timeout of the product, or to show that something does not happen."""
         self.do(self.owner.sleep(seconds))
+
+    def wait_until(self, condition, timeout=3 * DEAD_AFTER):
+        self.assertTrue(self.do(self.owner.until(condition, timeout)), f"the state did not come within {timeout} s")
+
+    def settle(self, timeout=3 * DEAD_AFTER):
+        """Wait until the running machines serve, all members vote, and nothing is under way."""
+        self.wait_until(Settling(self.owner).is_over, timeout)
+
+    def wait_for_one_branch(self, machine, other, timeout):
+        """Wait until a machine has found the branch of the other, and all have settled.  It seems settled between its
+        searches too.
+        """
+        settling = Settling(self.owner)
+
+        def has_followed():
+            branches = {(each.state.config.epoch, *sorted(each.state.config.members)) for each in (machine, other)}
+            return settling.is_over() and len(branches) == 1
+
+        self.wait_until(has_followed, timeout)
 
     def write(self, name, content):
         write_file(self.world.hosts["owner"].disk, "/files/written", content)
@@ -87,7 +108,7 @@ class ServeCase(SynchronousTestCase):
     def is_serving(self):
         return self.do(self.owner.health()) is not None
 
-    def boot(self, machine, *paths, is_reinstalled=False):
+    def power_cycle(self, machine, *paths, is_reinstalled=False):
         machine.cut_power()
         machine.system.mounts.clear()
         if is_reinstalled:
@@ -95,6 +116,9 @@ class ServeCase(SynchronousTestCase):
         for path in paths:
             machine.mount(path)
         machine.start()
+
+    def boot(self, machine, *paths, is_reinstalled=False):
+        self.power_cycle(machine, *paths, is_reinstalled=is_reinstalled)
         self.wait()
 
     def cut_off(self, machine):
@@ -124,7 +148,8 @@ class ServeCase(SynchronousTestCase):
         """Their logs lack the first entries, and reach back to the backup.  Returns the files, one of them renamed."""
         raft = MetaConfig.raft
         self.patch(MetaConfig, "raft", lambda self: raft(evolve(self, trailing_entries=40, sync_interval=1.0)))
-        self.boot(nas, *nas.drives)
+        self.power_cycle(nas, *nas.drives)
+        self.settle()
         for number in range(40):
             self.ask(lambda client, number=number: client.folders.set_quota("files/", (1 << 30) + number))
         self.ask(lambda client: client.backups.make())
@@ -294,7 +319,8 @@ class RecoveryTests(ServeCase):
     def recovered_on_the_third(self):
         nas = self.machine(3)
         self.boot(nas, THREE)
-        self.recover(nas)
+        self.do(self.owner.recover(nas))
+        self.settle()
         self.store()
         self.wait(2 * CALM_INTERVAL)  # the machine learns of a change in its next round
         return nas

@@ -47,7 +47,7 @@ class ReturningCase(ServeCase):
         """So that one of them can be retired."""
         nas = self.machine(3)
         self.ask(lambda client: client.folders.set_redundancy("", Scheme.copies(2)))
-        self.wait()
+        self.settle()
         return nas
 
     def replace(self, nas, path):
@@ -67,10 +67,12 @@ class ReturningCase(ServeCase):
         """The second disk went on alone, then the first one did, and then the second was replaced."""
         nas = self.machine(2)
         self.boot(nas, TWO)
-        self.recover(nas)
+        self.do(self.owner.recover(nas))
+        self.settle()
         self.write("files/newer", NEWER)
         self.boot(nas, ONE, is_reinstalled=True)
-        self.recover(nas)
+        self.do(self.owner.recover(nas))
+        self.settle()
         old = self.replace(nas, TWO)
         self.store()  # so that each branch has a change of its own
         return nas, old

@@ -35,7 +35,7 @@ class SiteTests(ServeCase):
         for site, survived in (("a", 0), ("c", 1)):
             witness.site = site
             witness.start()
-            self.wait()
+            self.settle()
             self.assertEqual(self.do(self.owner.health()).survives.sites.without_pause, survived)
 
     @slow

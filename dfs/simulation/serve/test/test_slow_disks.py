@@ -98,7 +98,7 @@ class SlowDiskTests(ServeCase):
         """Two machines acknowledge an upload without the third, whose only disk is slow."""
         for _ in range(3):
             self.machine(1)
-        self.wait()
+        self.settle()
         self.check_nobody_waits()
 
     @slow

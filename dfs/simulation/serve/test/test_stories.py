@@ -256,7 +256,7 @@ class StoryTests(ServeCase):
         for machine in moved:
             machine.metadata = machine.plug()
             machine.start()
-            self.wait()
+            self.settle()
         self.store()
 
         self.cut_off(away)
@@ -835,7 +835,8 @@ class UnfinishedRecoveryTests(ServeCase):
 
     def assert_recovers(self):
         self.nas.refusals.clear()
-        self.recover(self.nas)
+        self.do(self.owner.recover(self.nas))
+        self.settle()
         self.assertEqual(self.nas.refusals, [])
         self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content"})
 

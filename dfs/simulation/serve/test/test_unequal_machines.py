@@ -212,7 +212,7 @@ class SmallMachineTests(UnequalCase):
         """If a full machine leaves 4+2 on two machines, status names a scheme that survives either."""
         for _ in range(3):
             self.do(self.owner.add_machine(3))
-        self.wait()
+        self.settle()
         self.ask(lambda client: client.folders.set_redundancy("", Scheme(4, 2)))
         self.fill(self.owner.machines[-1], 50 << 20)
         (problem,) = self.health().problems
@@ -229,7 +229,7 @@ class WitnessTests(UnequalCase):
         self.machine(first)
         self.machine(second)
         witness = self.machine(0)
-        self.wait(6 * DEAD_AFTER)
+        self.settle(6 * DEAD_AFTER)
         self.assertEqual(self.voters(), ["nasa", "nasb", "nasc"])
         return witness
 
@@ -281,7 +281,7 @@ class WitnessTests(UnequalCase):
         self.wait()
         self.assertEqual(self.voters(), ["nasa", "nasa", "nasb"])
         witness.start()
-        self.wait(6 * DEAD_AFTER)
+        self.settle(6 * DEAD_AFTER)
         self.assertEqual(self.voters(), ["nasa", "nasb", "nasc"])
 
     @slow
@@ -294,7 +294,7 @@ class WitnessTests(UnequalCase):
         moved.metadata = moved.attach(former.detach(former.metadata))
         self.owner.machines[-1] = moved
         moved.start()
-        self.wait(8 * DEAD_AFTER)
+        self.settle(8 * DEAD_AFTER)
         self.assertEqual(self.voters(), ["nasa", "nasb", "nasc"])
         self.assertEqual([each.host for each in self.health().layout.witnesses], [moved.host.ip])
 

@@ -49,7 +49,7 @@ class UnusableMemberTests(ServeCase):
         """Its folder is kept, and its disk gets a new member."""
         self.promotion.restore()
         self.second.start()
-        self.wait(4 * DEAD_AFTER)
+        self.settle(4 * DEAD_AFTER)
         self.assertIn(cause, "".join(self.second.messages))
 
         successor = self.member()
