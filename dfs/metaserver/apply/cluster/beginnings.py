@@ -4,6 +4,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cache
 
 from attrs import evolve
 
@@ -37,13 +38,14 @@ def changing_rights(state: Transaction, names: Iterable[str], confirms: bool = F
     yield
 
     groups = state.groups()
+    advance = cache(advanced)  # the holders of one policy mostly have equal rights
     for name, (former, grants, keeps_meaning) in before.items():
         if (account := state.account(name)) is None:
             continue
         now = _grants(state, groups, account)
         if account.provider:  # each of its people has only some of its policies, so none is sure to have had a right
             grants = Grants()
-        beginnings = advanced(former.beginnings if former else (), grants, now, state.stamp())
+        beginnings = advance(former.beginnings if former else (), grants, now, state.stamp())
         changed = evolve(account, beginnings=beginnings, is_history_separate=confirms or not keeps_meaning)
         if changed != account:
             state.put_account(name, changed)
