@@ -146,4 +146,11 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
 }
 """For each kind of alarm, the function that returns its messages by subject."""
 
-ALARMS = (*FINDERS, ProblemKind.UNNAMED_KEY, *failing_targets.ALARMS, ProblemKind.HALF_MOVED, ProblemKind.WIDE_RULE)
+ALARMS = (
+    *FINDERS,
+    *failing_targets.ALARMS,
+    ProblemKind.WIDE_RULE,
+    ProblemKind.UNNAMED_KEY,
+    ProblemKind.OPEN_HISTORY,
+    ProblemKind.HALF_MOVED,
+)
