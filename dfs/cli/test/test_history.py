@@ -308,6 +308,12 @@ class UndoTests(HistoryCase):
             self.cluster.run(self.fs.trees.rename(folder, "moved", lambda end: None))
         self.assertEqual([each["prefix"] for each in self.document("public")], ["r/"])
 
+    def test_public_file(self):
+        """`dfs public` refuses a file, because a new folder of its name would hide it on a mount."""
+        self.dfs("public p/a --allow read", code=2)
+        self.assertIn("'p/a' is a file", self.err)
+        self.assertEqual((self.document("public"), self.contents()), ([], FILES))
+
     def test_folder_with_versions(self):
         """`rm -r` ends public access and expiry.  Its undo works at the quota, and leaves room as before."""
         for line in "versioning p --enable", "quota set p 5", "expire p --after 30d", "public p --allow read":
