@@ -173,7 +173,8 @@ CURES = {
     ),
     ProblemKind.OPEN_HISTORY: Advice(
         "Give those rights again, as the message says. They then open only the present files.",
-        "Whoever needs the trash, the history or `.snapshot` gets a policy first: see `dfs manual security history`.",
+        "Whoever needs the trash, the history or `.snapshot` gets a policy first: see `dfs manual security history`."
+        " So does a login that restores a backup from this cluster, or it cannot go back in time.",
     ),
     ProblemKind.HALF_MOVED: Advice(
         "Keep the bucket's applications stopped. If `dfs import --move` is not running, type it again.",
