@@ -6,7 +6,6 @@ import sys
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
-from dfs.cli.files.find import is_file, is_folder
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.users import how_to_close, parse_rule
 from dfs.client.api import Client
@@ -22,8 +21,6 @@ async def public(client: Client, options: argparse.Namespace) -> int:
         if "/" not in prefix or prefix.startswith("/"):
             raise UsageError("name a bucket or a folder in it", "as in `dfs public media/images --allow read`")
         rights = 0 if options.off else options.allow
-        if rights and not options.prefix.endswith(("/", "*")):
-            await _check_is_no_file(client, options.prefix)
         wider = await client.users.set_public(prefix, rights)
         if wider and not rights:
             warning = f"the rules of {prefix} are removed, but it lies within the public prefix {wider[0].prefix}"
@@ -43,14 +40,6 @@ async def public(client: Client, options: argparse.Namespace) -> int:
     else:
         print(f"nothing in {printable(prefix)} is public" if prefix else "nothing is public")
     return 0
-
-
-async def _check_is_no_file(client: Client, name: str) -> None:
-    """Raises UsageError for the name of a file.  The rule would make a folder of that name, which hides the file on a
-    mount.
-    """
-    if await is_file(client, name) and not await is_folder(client, name):
-        raise UsageError(f"{name!r} is a file", "name a folder, or share a link to the file in `dfs console`")
 
 
 def _rights(text: str) -> int:

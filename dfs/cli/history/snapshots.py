@@ -74,7 +74,11 @@ async def show(client: Client, options: argparse.Namespace) -> int:
             print_json(_document(each))
         return 0
     rows = [(printable(each.label), show_time(each.wall_ms), lock_text(each.lock)) for each in snapshots]
-    print(table([("label", "time", "lock"), *rows]) if rows else f"{printable(options.folder or '/')} has no snapshot")
+    if rows:
+        print(table([("label", "time", "lock"), *rows]))
+    else:
+        is_admin = (await client.users.whoami()).user.admin
+        print(f"{printable(options.folder or '/')} has no snapshot{'' if is_admin else ' that you may see'}")
     if info.history.schedules:
         print(f"schedule: {schedules_in_force_text(info)}")
     return 0

@@ -31,7 +31,7 @@ from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Action, Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import MAX_ATTACHED, ON_OBJECTS, policy_of_key
-from dfs.protocol.messages.public import merged
+from dfs.protocol.messages.public import folder_of, merged
 from dfs.protocol.messages.sign_on import MAX_LABEL
 from dfs.protocol.messages.users import is_user_name
 from dfs.protocol.rights.actions import action_name, action_names, one_action
@@ -534,6 +534,7 @@ class Users:
 
         former = public.rules(folder)
         if rights:
+            await self._check_is_no_file(folder_of(prefix))
             kept = [rule for rule in former if rule.prefix != prefix]
         else:
             without_slash = prefix.removesuffix("/")
@@ -550,6 +551,13 @@ class Users:
         except UnknownRequest:  # a metadata server is of 0.8.0, and its upgrade ties the rule
             await self._context.mutate(request, m.Done, False)
         return wider
+
+    async def _check_is_no_file(self, folder: str) -> None:
+        """Raises BadName if a missing folder has the name of a file, which its marker would hide on a mount."""
+        with suppress(FileNotFound, PermissionDenied):
+            info = await self._context.ask(m.GetFile(folder[:-1], None), m.FileInfo)
+            if not (await self._context.ask(m.ListFiles(folder, b"", 1), m.FilePage)).files:
+                raise BadName(f"{info.name!r} is a file", "name a folder, or share a link to the file in `dfs console`")
 
     async def set_public_policy(self, folder: str, policy: m.PublicPolicy | None, acl: int | None = None) -> None:
         """For gateways: replace the S3 policy of a top folder, or the rights that its ACL gives.  None keeps one."""
