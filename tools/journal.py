@@ -14,15 +14,20 @@ from dataclasses import asdict
 
 from jobs import Done, Job
 from sources import digest_of, source_files
-from trials import BUILD, Outcome
+from trials import BUILD, ROOT, Outcome
 
 FOLDER = BUILD / "journal"
 
 
 def tree_digest() -> str:
-    """Return a digest of the source files.  Where git cannot list them, as in an sdist, no two runs have the same."""
+    """Return a digest of the source files.  Where git cannot list them, as in an sdist, no two runs have the same.
+
+    It covers their times too: a file that was edited during a run and then put back may have let tests pass.
+    """
     try:
-        return digest_of(source_files())
+        names = source_files()
+        times = [(ROOT / name).stat().st_mtime_ns for name in names]
+        return hashlib.sha256(json.dumps([digest_of(names), times]).encode()).hexdigest()[:16]
     except OSError, subprocess.CalledProcessError:
         return os.urandom(8).hex()
 

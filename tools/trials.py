@@ -121,11 +121,14 @@ def start(work: Callable[[], None]) -> int:
     assert "twisted.internet.reactor" not in sys.modules, "forks cannot share a reactor"
     sys.stdout.flush()
     sys.stderr.flush()
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])  # Python's hooks at a fork would swallow Ctrl-C
     pid = os.fork()
     if pid:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         return pid
     status = 1
     try:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         work()
         status = 0
     except KeyboardInterrupt:

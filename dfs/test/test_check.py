@@ -274,6 +274,21 @@ class RunnerTests(TreeCase):
         self.ends(self.check("units"), 0, "3 passed, 0 failed, 0 skipped")
         self.assertEqual(list((self.tree / ".build/journal").iterdir()), [])
 
+    @slow
+    def test_no_resume_after_undone_change(self) -> None:
+        """A file that was changed and put back counts too, because tests may have passed only with that change."""
+        self.interrupt()
+        self.write("dfs/room/test/test_a.py", (self.tree / "dfs/room/test/test_a.py").read_text())
+        self.ends(self.check("units"), 0, "3 passed, 0 failed, 0 skipped")
+
+    @slow
+    def test_interrupt_during_fork(self) -> None:
+        """Ctrl-C ends the run also while a job is forked, where Python ignores exceptions."""
+        self.module("dfs/room/test/test_new.py", a="pass")
+        handler = "import os, signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
+        press = "os.register_at_fork(after_in_parent=lambda: signal.raise_signal(signal.SIGINT))"
+        self.assertEqual(self.check_after(f"{handler}; {press}", "units").returncode, -signal.SIGINT)
+
     def test_unmarked_slow_test(self) -> None:
         """A slow unit test without a mark is named, and passes."""
         self.module("dfs/room/test/test_new.py", a="pass")
