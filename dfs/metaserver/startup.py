@@ -93,7 +93,7 @@ def exit_cause(error: BaseException | None) -> ExitCause:
         return ExitCause.OTHER
     match error:
         case Removed():
-            return ExitCause.REMOVED
+            return ExitCause.WAS_REMOVED
         case OtherHistory():
             return ExitCause.OTHER_HISTORY
         case StorageCorrupt() | MarkerLost():

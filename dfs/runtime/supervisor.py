@@ -17,7 +17,7 @@ class ExitCause(Enum):
     """Why a server has ended, where its supervisor must act on that.  The exit message is only for people."""
 
     OTHER = "other"
-    REMOVED = "removed"  # by `dfs meta remove` or `dfs node remove`
+    WAS_REMOVED = "removed"  # by `dfs meta remove` or `dfs node remove`
     OTHER_HISTORY = "other-history"  # the other members were put back to an older state than this one's
     DAMAGED_FOLDER = "damaged-folder"  # this member cannot mend it, and the others go on without it
 

@@ -117,7 +117,7 @@ class Running:
 
     @property
     def is_removed(self) -> bool:
-        return self.exit_cause is ExitCause.REMOVED
+        return self.exit_cause is ExitCause.WAS_REMOVED
 
     @property
     def failure(self) -> str:

@@ -215,7 +215,7 @@ def died(node: Node) -> CommandFailed:
     """Return the error for a node whose process ended while it started."""
     entry = exit_entry(node)
     message = entry.message or _silent_end(node)
-    is_removed = entry.logger == ExitCause.REMOVED.logger_name
+    is_removed = entry.logger == ExitCause.WAS_REMOVED.logger_name
     hint = (
         f"take it off this list too: `dfs cluster remove {shlex.quote(node.name)}`" if is_removed else f"see {node.log}"
     )

@@ -395,7 +395,7 @@ class CommandTests(ClusterCase):
             for cause in ExitCause:
                 with open(node.log, "w", encoding="utf-8") as log:
                     Logger(cause.logger_name, observer=observer(log)).critical("it was removed from the cluster")
-                self.assertEqual("dfs cluster remove meta-1" in died(node).hint, cause is ExitCause.REMOVED)
+                self.assertEqual("dfs cluster remove meta-1" in died(node).hint, cause is ExitCause.WAS_REMOVED)
 
     def test_other_shape(self) -> None:
         """`up` with other numbers than the cluster has is a mistake (exit code 2), not another cluster."""

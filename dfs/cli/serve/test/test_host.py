@@ -44,9 +44,9 @@ class ExitCauseTests(SynchronousTestCase):
 
     def test_running_server(self):
         """The cause is that of the server's first reason to end."""
-        for was_stopped, cause in (False, ExitCause.REMOVED), (True, ExitCause.OTHER):
+        for was_stopped, cause in (False, ExitCause.WAS_REMOVED), (True, ExitCause.OTHER):
             server = self.hosted()
-            server._service = SimpleNamespace(exit_cause=ExitCause.REMOVED)
+            server._service = SimpleNamespace(exit_cause=ExitCause.WAS_REMOVED)
             if was_stopped:
                 server.stop("it was asked to stop")
             server.fail("any words")
