@@ -26,6 +26,7 @@ import traceback
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
+from types import FunctionType
 from typing import Any, NoReturn
 
 from attrs import define, field
@@ -97,6 +98,7 @@ def prepare_for_sharing() -> None:
     gc.unfreeze()  # the imports so far have left garbage, whose memory the next ones can use
     for name in SHARED_MODULES:
         linecache.clearcache()  # attrs keeps the source of its generated methods there
+        _forget_annotations()
         gc.collect()
         import_module(name)
     if large_engine() != BERKELEYDB:  # asking imports it
@@ -107,6 +109,16 @@ def prepare_for_sharing() -> None:
     AESGCM(hmac.digest(key.exchange(key.public_key()), nothing, "sha256")).encrypt(nothing[:12], nothing, None)
     gc.collect()
     gc.freeze()  # a collection would write to every shared page
+
+
+def _forget_annotations() -> None:
+    """Free the code that Python keeps for the annotations of each function, several MiB in all.  Only the handlers of
+    the metadata server are found by theirs.
+    """
+    for function in [each for each in gc.get_objects() if type(each) is FunctionType]:
+        module = function.__module__ or ""
+        if module.startswith("dfs.") and not module.startswith("dfs.metaserver.requests."):
+            function.__annotate__ = None
 
 
 @define
