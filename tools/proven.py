@@ -2,7 +2,8 @@
 
 It is committed, because CI runs in a fresh clone.  A line has the name of a bug, and a digest of what its proof rests
 on: the patch, the patched files, and its test.  The test is its module, the test code that this imports, and the data
-files below its folder.  A missing or outdated line only means that the bug is proven again.
+files below its folder.  For a test of the simulator, the simulator's checks count too.
+A missing or outdated line only means that the bug is proven again.
 """
 
 import ast
@@ -17,6 +18,7 @@ RECORD = ROOT / "planted" / "proven.txt"
 HEAD = "# Planted bugs that were proven, with a digest of patch, test and patched files; see tools/proven.py.\n"
 TEST_PACKAGES = frozenset({"test", "scenarios"})
 """What lies below a package of such a name is test code.  Each scripted scenario of the simulator is a test."""
+SIMULATOR_CHECKS = ("dfs/simulation/checks/*.py", "dfs/simulation/history/*.py", "dfs/simulation/serve/hunt.py")
 
 
 def files_of_tests(modules: Iterable[str]) -> Iterator[str]:
@@ -46,6 +48,9 @@ def digest(plant: Plant, data_files: Sequence[str]) -> str:
         if (path := left.pop()) not in code:
             code.add(path)
             left += imported_by(path)
+
+    if plant.module.startswith("dfs.simulation."):
+        code |= {str(path.relative_to(ROOT)) for pattern in SIMULATOR_CHECKS for path in ROOT.glob(pattern)}
 
     folder = plant.module.rpartition(".")[0].replace(".", "/")
     data = [name for name in data_files if name.startswith(f"{folder}/")]

@@ -27,7 +27,7 @@ from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.database import Database
 from dfs.metaserver.tables.schema import pin_of
 from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.levels import LEVEL, OLDEST_LEVEL
+from dfs.protocol.levels import LEVEL, LEVEL_5, LEVEL_9, OLDEST_LEVEL
 from dfs.protocol.messages import GetUnderstood, Understood
 
 UNDERSTOOD = b"understood".ljust(16, b"\0")
@@ -87,6 +87,8 @@ class FeatureLevel:
     async def pin_floor(self) -> None:
         """Pin OLDEST_LEVEL without asking the members, so that its rules hold even while one is down.  Raises
         DFSError."""
+        if has_level(self._identities, LEVEL_5) and not has_level(self._identities, LEVEL_9):
+            await self.pin(pin_of(LEVEL_9))  # this pin migrates the forks and mirrors of 0.3.0 to 0.6.0
         if not has_level(self._identities, OLDEST_LEVEL):
             await self.pin(pin_of(OLDEST_LEVEL))
 

@@ -207,15 +207,13 @@ def pin(state: Transaction, command: PinMember) -> MemberPinned:
         raise BadRequest("a member needs a name and an incarnation of 16 bytes")
     pinned = state.get(schema.MEMBERS, command.name)
     if pinned is None:
-        lacked = [level for level in (AGE_LEVEL, MIRROR_ALARM_LEVEL) if not state.has_level(level)]
         pinned = MemberRecord(command.incarnation)
         state.put(schema.MEMBERS, command.name, pinned)
         if not state.head.files and state.has_level(LEVEL_6):  # a new cluster has no names to migrate
             state.put(schema.COPIED, schema.ALL_COUNTED)
-        reached = [level for level in lacked if state.has_level(level)]  # an upgrade may pass over a level
-        if AGE_LEVEL in reached:
+        if command.name == schema.pin_of(AGE_LEVEL):
             undo_false_forks(state)
-        if MIRROR_ALARM_LEVEL in reached:
+        if command.name == schema.pin_of(MIRROR_ALARM_LEVEL):
             raise_default_alarms(state)
     return MemberPinned(pinned.incarnation)
 

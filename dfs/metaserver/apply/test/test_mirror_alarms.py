@@ -6,7 +6,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.mirrors import failing_since
 from dfs.metaserver.test.bench import Bench
-from dfs.protocol.levels import LEVEL_8, MIRROR_ALARM_LEVEL, OLDEST_LEVEL
+from dfs.protocol.levels import LEVEL_8, MIRROR_ALARM_LEVEL
 from dfs.protocol.messages import AddMirror, MirrorReport, MirrorStep, MoveMirror, RemoveMirror
 
 
@@ -30,7 +30,7 @@ class MirrorAlarmTests(SynchronousTestCase):
         bench = self.bench
         bench.do(AddMirror(bench.operation(), "chosen", "a/", "", 300_000))
         self.assertIsNone(self.step(MirrorStep.REPORT, "away"))
-        self.pin(OLDEST_LEVEL)  # as a leader does, which passes over the levels below
+        self.pin(MIRROR_ALARM_LEVEL)
         alarms = [schema.MIRRORS.get(bench.machine.store, name).alarm_ms for name in ("m", "chosen")]
         self.assertEqual(alarms, [3_600_000, 300_000])
 
