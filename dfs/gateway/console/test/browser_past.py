@@ -1,5 +1,6 @@
 """Time, deleted folders, ZIPs and the settings of a bucket, in Chromium."""
 
+import json
 import re
 import zipfile
 from pathlib import Path
@@ -161,6 +162,13 @@ class PastTests(FamilyCase):
     def as_reader(self):
         self.client.delete_object(Bucket="family", Key="recipes.md")
         self.sign_in_as("anna", "family/:read,list")
+        self.sees("main", "Nothing to restore.")
+
+        history = {"Effect": "Allow", "Action": "dfs:GetHistory", "Resource": "*"}
+        (document := Path(self.folder, "history.json")).write_text(json.dumps({"Statement": [history]}))
+        self.dfs("user", "policy", "history", "--file", str(document))
+        self.dfs("user", "change", "anna", "--policy", "history")
+        self.page.reload()
         self.page.get_by_role("row", name="recipes.md").first.get_by_role("link").click()
         self.sees("table", "recipes.mddeleted since")
         self.press("Choose recipes.md", "checkbox")

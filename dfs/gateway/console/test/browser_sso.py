@@ -39,7 +39,7 @@ class SignOnTests(BrowserCase):
         added = self.document(
             "sso", "add", "Home", f"{self.issuer}/", "--client-id", "dfs", "--secret-file", f"{self.folder}/secret",
             "--rule", "groups=family:photos", "--rule", "sub=job:photos",
-            "--for", "9min",  # boto3 renews keys that have less than ten minutes left
+            "--for", "295s",  # boto3 renews a short-lived key once less than five minutes are left
         )  # fmt: skip
         self.assertEqual([each.partition("/_")[2] for each in added["providers"][0]["redirects"]], ["console/sso/Home"])
         self.press("Sign out")
