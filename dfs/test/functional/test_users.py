@@ -34,12 +34,14 @@ class UserTests(RealClusterCase):
         self.other("login", data=line[:40].encode(), code=2)
         self.assertIn("logged in as reader", self.other("login", data=line.encode()))
         self.assertEqual(self.other("ls", "--meta", meta.replace("127.0.0.1", "localhost")), "reports/a\n")
-        self.assertEqual(json.loads(self.other("trash", "list", "--json"))["name"], "reports/old")
+        self.assertIn("reports/old", self.dfs("trash", "list"))
+        self.assertEqual(self.other("trash", "list", "--json"), "")
+        self.other("trash", "restore", "reports/old", code=3)
         self.other("get", "--recursive", "reports")
         self.assertEqual(Path(self.folder, "reports/a").read_bytes(), Path(path).read_bytes())
         for command in (
             "put a reports/c", "put -r -f reports", "rm reports/a", "rm -r reports/", "mv reports/a reports/c",
-            "get secret/b", "trash restore reports/old", "node drain chunk-1", "rebalance", "protect off",
+            "get secret/b", "ls --deleted reports/", "node drain chunk-1", "rebalance", "protect off",
         ):  # fmt: skip
             self.assertIn("permission denied", self.other(*command.split(), code=7))
         self.assertEqual(self.dfs("ls"), "reports/a\nsecret/b\n")
