@@ -97,14 +97,14 @@ def _open_history(account: AccountRecord) -> tuple[str, str]:
     if account.provider:
         name = account.provider.name
         found = f"the people of the provider {name} see files that were deleted before they signed in"
-        return f"provider {name}", f"{found}; `dfs sso add {name}` with the same rules ends that"
+        return f"provider {name}", f"{found}; `dfs sso add {shlex.quote(name)}` with the same rules ends that"
 
     name = account.user.name
     found = f"the user {name} sees deleted and replaced files where {name} may only read or list"
     flags = [f"--allow={show_rule(rule)}" for rule in account.user.rules]
     command = shlex.join(["dfs", "user", "change", name, *flags])
     if not flags or len(command.encode()) > MAX_MESSAGE_TEXT // 2 or not command.isprintable():
-        command = f"dfs user change {name} --no-admin"  # it changes no right, but states them again
+        command = f"dfs user change {shlex.quote(name)} --no-admin"  # it states the same rights again
     return f"user {name}", f"{found}; `{command}` ends that"
 
 
