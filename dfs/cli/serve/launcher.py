@@ -91,14 +91,17 @@ def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
     return [f"{kind}-{number}" for number in range(1, count + 1)]
 
 
-def prepare_for_sharing() -> None:
+def prepare_for_sharing(keeps_annotations: bool = False) -> None:
     """Import and initialise before the forks what every process needs, so that they share that memory.  A fork gets its
     own copy of each page that it writes to.
+
+    :param keeps_annotations: for a process that does more than serve, and may read them.
     """
     gc.unfreeze()  # the imports so far have left garbage, whose memory the next ones can use
     for name in SHARED_MODULES:
         linecache.clearcache()  # attrs keeps the source of its generated methods there
-        _forget_annotations()
+        if not keeps_annotations:
+            _forget_annotations()
         gc.collect()
         import_module(name)
     if large_engine() != BERKELEYDB:  # asking imports it

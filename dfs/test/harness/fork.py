@@ -46,7 +46,7 @@ def warm_up() -> None:
     """Do once what each fork would do at its first message.  It takes a second."""
     for codec in [each for each in gc.get_objects() if isinstance(each, Codec)]:
         codec._read, codec._write  # noqa: B018 - they are compiled at their first use
-    launcher.prepare_for_sharing()
+    launcher.prepare_for_sharing(keeps_annotations=True)
 
 
 def enter_network(path: str) -> None:

@@ -80,4 +80,5 @@ def _of_groups(groups: Sequence[Group], name: str) -> list[str]:
 
 
 def _policies(state: Transaction, names: Iterable[str]) -> list[NamedPolicy]:
-    return [state.get(NAMED_POLICIES, name) or BUILT_IN[name] for name in names]
+    found = (state.get(NAMED_POLICIES, name) or BUILT_IN.get(name) for name in names)
+    return [policy for policy in found if policy]  # no rule checks the policy of a provider's key
