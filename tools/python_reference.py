@@ -59,6 +59,8 @@ COMMON = (
 PLUMBING = {
     "fs.acting_as",
     "fs.store_edit",
+    "fs.takes_drafts",
+    "fs.close_draft",
     "fs.membership.join",
     "fs.mirrors.buckets",
     "fs.mirrors.claim",

@@ -62,7 +62,9 @@ from dfs.protocol.errors import FileNotFound
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     ChunkInfo,
+    CloseDraft,
     DeleteFile,
+    Done,
     Explain,
     Explanation,
     Facts,
@@ -83,7 +85,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.security.logins import ANONYMOUS, Login, access_key_id
-from dfs.protocol.values import APPEND, FileId, FileSpec, Lock, Properties, Provenance, Role, When
+from dfs.protocol.values import APPEND, Draft, FileId, FileSpec, Lock, Properties, Provenance, Role, When
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.interfaces import IThreads, Runtime
@@ -266,6 +268,7 @@ class BaseClient:
         properties: GivenProperties = None,
         lock: Lock | None = None,
         provenance: Provenance | None = None,
+        draft: Draft | None = None,
     ) -> UploadResult:
         """Store ``source`` under ``name``; when it returns the file is durable and visible.
 
@@ -284,6 +287,7 @@ class BaseClient:
             A function is called after the last byte, so it can give checksums; if it raises, no file appears.
         :param lock: the version is locked from the moment it appears.  Its folder must allow locks.
         :param provenance: for admins, the time that the file had at another service.
+        :param draft: for the mount, which stores files that are still open.
         :raises FileExists: a file of this name is there.
         :raises PreconditionFailed: the name has another version than ``if_version``.
         :raises LocalFileError: the source cannot be read, or changed while it was.
@@ -296,7 +300,7 @@ class BaseClient:
             raise BadRequest("append cannot be combined with replace or if_version")
         replaces = APPEND if append else condition(replace, if_version)
         resume = resume and not append  # a repeated append must append again
-        copies, spec = await self._context.policies.copies(name, replication)
+        copies, spec = await self._context.policies.copies(name, replication, draft)
         options = UploadOptions(name, chunk_size, copies, parallel, resume, replaces, spec=spec)
         options = options.with_properties(properties)
         if lock or provenance:  # it is not resumed, because a former upload may have had neither
@@ -320,6 +324,15 @@ class BaseClient:
     async def store_edit(self, edit: Edit) -> FileInfo:
         """For the mount: store a new version of a file, and send only the bytes that the cluster lacks."""
         return await Editor(self._context, self.multipart).store(edit)
+
+    async def takes_drafts(self, name: str) -> bool:
+        """For the mount: whether the cluster knows drafts.  Servers of 0.8.0 keep each store as an ordinary version."""
+        return (await self._context.policies.answer_for(name)).takes_drafts
+
+    async def close_draft(self, name: str, file_id: int) -> None:
+        """For the mount: make a draft an ordinary version, if it still has this name."""
+        if await self.takes_drafts(name):
+            await self._context.ask(CloseDraft(name, file_id), Done)
 
     async def delete(
         self, name: str | None = None, *, file_id: int | None = None, if_version: int | None = None

@@ -47,8 +47,8 @@ class FileEvent:
 
 
 def events_of(page: ChangePage, prefix: str = "") -> list[FileEvent]:
-    """The changes of a page whose names begin with ``prefix``."""
-    changes = [each for each in page.changes if each.name.startswith(prefix)]
+    """The changes of a page whose names begin with ``prefix``.  Drafts are no events."""
+    changes = [each for each in page.changes if each.name.startswith(prefix) and not each.is_draft]
     events = []
     for each, following in zip(changes, [*changes[1:], None], strict=False):
         stamp = each.stamp + page.offset

@@ -34,7 +34,7 @@ from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.settings import Settings, settings_of, values_for
 
 MEMBERS = (1, 3, 5)
-SETTINGS = (*settings_of(MetaConfig), READ_GRACE, TRASH, PROTECT, LOG_FORMAT)
+SETTINGS = (*settings_of(MetaConfig), TRASH, PROTECT, LOG_FORMAT)
 
 _log = Logger()
 

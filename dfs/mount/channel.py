@@ -16,9 +16,10 @@ from zope.interface import implementer
 
 from dfs.client.errors import DFSError, Unavailable
 from dfs.mount.callers import KILLED, TERMINATING_SIGNALS, UNKNOWN, has_signal, process_of
-from dfs.mount.files import PASSED_ON
+from dfs.mount.files import PASSED_ON, OpenFile
 from dfs.mount.inodes import Holding, Inode
 from dfs.mount.operations import AT_ONCE, BLOCK, MAX_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
+from dfs.protocol.values import StoreReason
 from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.interfaces import IThreads
@@ -55,6 +56,8 @@ class Channel:
         self._inodes = operations.inodes
         self._reactor = operations.inodes.reactor
         self._turns = ByteSemaphore(AT_ONCE)
+        self._drafting: set[OpenFile] = set()
+        self._draft_turns = ByteSemaphore(STORES_AT_ONCE)
         self._running: dict[int, Request] = {}
         self._invalidating = Lock()
         self._buffer: memoryview | None = None
@@ -70,6 +73,7 @@ class Channel:
                 self._rest = pause(self._reactor, STORE_INTERVAL)
                 with suppress(CancelledError):
                     await self._rest
+                self._begin_drafts()
                 await self._store_unasked()
             async with self._turn(AT_ONCE):
                 await self._operations.release_all()
@@ -99,11 +103,30 @@ class Channel:
                     self._finish(number, errno.EINTR)
 
     def stop(self) -> None:
-        """Prepare for the end of the process.  The process may be killed soon, so from now on files are stored while
-        they are still open.
+        """Prepare for the end of the process.  The process may be killed soon, so from now on open files are stored
+        every second.
         """
         self._is_stopping = True
         self._rest.cancel()
+
+    def _begin_drafts(self) -> None:
+        """Begin to store the open files that are due.  Each goes its own way, so a long store delays no other."""
+        for file in self._operations.files.due():
+            if file not in self._drafting and not self._is_unmounted:
+                self._drafting.add(file)
+                Deferred.fromCoroutine(self._store_draft(file))  # type: ignore[unused-awaitable]  # it tells its errors
+
+    async def _store_draft(self, file: OpenFile) -> None:
+        files = self._operations.files
+        try:
+            async with Holding(self._reactor, self._draft_turns.acquire(1), lambda: self._draft_turns.release(1)):
+                if await files.can_store_unasked(file):
+                    async with self._turn(1):
+                        await files.store_unasked(file)
+        except Exception as error:  # noqa: BLE001 - the user is warned
+            self._number_of(error, file.inode)
+        finally:
+            self._drafting.remove(file)
 
     async def _store_unasked(self) -> None:
         """Store the times of folders, and after :meth:`stop` the changes of open files."""
@@ -112,7 +135,7 @@ class Channel:
         jobs: list[tuple[Inode, Callable[[], Awaitable[None]]]] = []
         if self._is_stopping:
             changed = (file for file in files.opened.values() if file.inode.is_dirty and not file.is_emptied)
-            jobs += [(file.inode, partial(files.store, file)) for file in changed]
+            jobs += [(file.inode, partial(files.store, file, StoreReason.UNASKED)) for file in changed]
         jobs += [(folder, partial(namespace.store_time, folder)) for folder in namespace.touched]
         waiting = iter(jobs)
 

@@ -6,22 +6,27 @@
 | a large file was edited, or copied | as an edit: the changed ranges are sent, and the others are shared |
 | anything else | whole; if it is written from start to end, the upload runs beside the writing |
 
-The last two replace only the version that was opened.  A store waits while the cluster is away, as on NFS, because a
-shell ignores the errors of ``close``.  What a failure leaves after that:
+Every store but that of a ``close`` is a draft (doc/adr/drafts.md).  Changes that wait for long are stored unasked
+(dfs.mount.pace).
+
+The last two ways replace only the version that was opened.  A store waits while the cluster is away, as on NFS,
+because a shell ignores the errors of ``close``.  What a failure leaves after that:
 
 | failure | then |
 |---|---|
 | the cluster is away during an append | the bytes, stored or not, are left to the user; later appends go on |
 | the cluster is away during another ``fsync`` | the changes stay, and the next ``fsync`` or ``close`` tries again |
+| an unasked store is refused for space or rights | the changes stay, and it is tried again |
 | any other | the local copy is left to the user, and every later call on the open file fails |
 """
 
 import errno
 import os
 import stat as modes
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from functools import partial
+from typing import Any
 
 from attrs import Factory, define, evolve, frozen
 from twisted.internet.defer import CancelledError, Deferred
@@ -34,6 +39,7 @@ from dfs.client.errors import (
     FileGone,
     FileNotFound,
     Forbidden,
+    LocalFileError,
     NoSpace,
     PreconditionFailed,
     Unavailable,
@@ -47,11 +53,12 @@ from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
 from dfs.mount.inodes import CACHE_SECONDS, Holding, Inode, Inodes, refusal, type_of
 from dfs.mount.local_copy import RANGES, TAIL_BYTES, CopyFolder, CopySource, LocalCopy, StoredRange
+from dfs.mount.pace import Pace
 from dfs.mount.quotas import Quotas
 from dfs.protocol.messages import ADMIN, FileInfo, Right
 from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.rights.evaluation import Principal
-from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
+from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Draft, Properties, StoreReason, for_other_bytes
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
 
@@ -71,6 +78,10 @@ def store_patience(patience: float) -> float:
     to fail soon.
     """
     return patience if patience < ClientOptions().patience else max(patience, STORE_PATIENCE)
+
+
+class Unwanted(LocalFileError):
+    """A store has stopped before its commit, because the file is being removed."""
 
 
 @frozen
@@ -103,6 +114,9 @@ class OpenFile:
     :ivar stored: the size of the stored version.
     :ivar checked_at: when its name was last seen to be that of a regular file, by the reactor's clock.
     :ivar writers: the processes that changed it; ``thread`` is the thread that did so last.
+    :ivar drafters: the processes that wrote the stored version, if that is a draft of this open file.
+    :ivar pace: None while there is nothing to store unasked.
+    :ivar is_refused: the user was told that an unasked store was refused.
     :ivar is_emptied: O_TRUNC is the only change.
     :ivar error: the number with which it failed for good.
     :ivar losses: how many appends were given up.
@@ -116,11 +130,28 @@ class OpenFile:
     early: EarlyUpload | None = None
     writers: set[int] = Factory(set)
     thread: int | None = None
+    drafters: set[int] = Factory(set)
+    pace: Pace | None = None
+    is_refused: bool = False
     is_appended: bool = True
     is_sequential: bool = True
     is_emptied: bool = False
     error: int = 0
     losses: int = 0
+
+    @property
+    def authors(self) -> set[int]:
+        """The processes whose ``close`` makes an ordinary version of the file."""
+        return self.writers or self.drafters
+
+    def draft(self, reason: StoreReason) -> Draft | None:
+        """How the next store is marked."""
+        return Draft(reason, bool(self.drafters)) if self.drafters or reason is not StoreReason.CLOSED else None
+
+    def check_wanted(self) -> None:
+        """Raises Unwanted if the file is being removed.  A commit is never cancelled: it might arrive all the same."""
+        if self.inode.dentry.removals or self.inode.is_removed:
+            raise Unwanted(f"{self.inode.name!r} is being removed")
 
 
 @define(eq=False)
@@ -154,7 +185,7 @@ class Files:
     ) -> None:
         self._client = client
         self._storing = client.with_patience(options.patience)
-        self._stores: set[Deferred[None]] = set()
+        self._stores: set[Deferred[Any]] = set()
         self._inodes = inodes
         self._warn = warn
         self._copies = CopyFolder(threads, options.folder)
@@ -201,6 +232,7 @@ class Files:
             file.is_appended = bool(flags & os.O_APPEND) and not flags & os.O_EXCL
             self._copy(file)
             inode.is_dirty = True
+            file.pace = Pace(self._inodes.reactor.seconds(), is_from_start=True)
         return handle
 
     async def empty(self, file: OpenFile) -> None:
@@ -208,6 +240,7 @@ class Files:
         if file.inode.version or file.inode.size:
             await self.truncate(file, 0, UNKNOWN)
             file.is_emptied = True
+            file.pace = None
             file.writers = set()
             file.thread = None
 
@@ -283,7 +316,7 @@ class Files:
             await self._prepare(file, offset)
             await self._limit_ranges(file)
             await copy.write(offset, data)
-            self._modified(file, thread)
+            self._modified(file, thread).wrote(offset, offset + len(data))
 
             if not is_direct:
                 inode.cache(offset + len(data))
@@ -339,7 +372,7 @@ class Files:
             file.is_appended = file.is_sequential = False
             await self._cancel_early(file)
             await self._copy(file).share(start, start + length, info, offset)
-            self._modified(file, thread)
+            self._modified(file, thread).wrote(start, start + length)
         return length
 
     def _copy(self, file: OpenFile) -> LocalCopy:
@@ -386,7 +419,8 @@ class Files:
         if start == 0 and not copy.missing(end):
             await copy.mark_whole()
 
-    def _modified(self, file: OpenFile, thread: int) -> None:
+    def _modified(self, file: OpenFile, thread: int) -> Pace:
+        """Note a change of a file, and return the file's pace."""
         if not file.inode.is_dirty:
             file.inode.replaced_size = file.inode.size
         file.inode.size = self._copy(file).size
@@ -396,13 +430,16 @@ class Files:
         if thread != file.thread and thread not in file.writers:
             file.thread = thread
             file.writers.add(process_of(thread) if thread and len(file.writers) < MAX_WRITERS else UNKNOWN)
+        file.pace = file.pace or Pace(self._inodes.reactor.seconds(), is_from_start=not file.stored)
+        return file.pace
 
     @asynccontextmanager
-    async def _changing(self, file: OpenFile, may_retry: bool = True) -> AsyncIterator[None]:
+    async def _changing(self, file: OpenFile, may_retry: bool = True, is_asked: bool = True) -> AsyncIterator[None]:
         """
         A context that locks a file for a change, and turns failures into OSError.
 
         :param may_retry: the program can repeat the call if the cluster is away.
+        :param is_asked: a program waits for the result.
         """
         async with self._inodes.locked(file.inode.dentry):
             if file.error:
@@ -410,9 +447,10 @@ class Files:
             try:
                 yield
             except Exception as error:
+                is_refused = isinstance(error, DFSError) and getattr(error, "errno", 0) in PASSED_ON
                 if isinstance(error, Unavailable) and file.is_appended:
                     await self._give_up_append(file, error)
-                elif isinstance(error, Unavailable) and may_retry:
+                elif (isinstance(error, Unavailable) and may_retry) or (is_refused and not is_asked):
                     raise
                 else:
                     await self._fail(file, error)
@@ -451,6 +489,7 @@ class Files:
         where = ""
         was_dirty = inode.is_dirty
         inode.is_dirty = False
+        file.pace = None
         await self._cancel_early(file)
         missing = sum(each.end - each.start for each in copy.missing())
         if was_dirty and copy.size > missing and not inode.is_removed:
@@ -474,16 +513,17 @@ class Files:
         file = handle.file
         if not handle.writes:
             return
-        is_writer = not file.writers or UNKNOWN in file.writers or thread in file.writers
-        if file.error or (not file.is_emptied and (is_writer or process_of(thread) in (UNKNOWN, *file.writers))):
-            await self.sync(handle, may_retry=False)
+        authors = file.authors
+        is_writer = not authors or UNKNOWN in authors or thread in authors
+        if file.error or (not file.is_emptied and (is_writer or process_of(thread) in (UNKNOWN, *authors))):
+            await self.sync(handle, StoreReason.CLOSED)
 
-    async def sync(self, handle: Handle, may_retry: bool = True) -> None:
+    async def sync(self, handle: Handle, reason: StoreReason = StoreReason.SYNCED) -> None:
         """Store the file, as for ``fsync``.  Each handle gets EIO once for appends that were given up, whoever tried to
         store them.
         """
         try:
-            await self.store(handle.file, may_retry)
+            await self.store(handle.file, reason, may_retry=reason is not StoreReason.CLOSED)
             if handle.losses != handle.file.losses:
                 raise refusal(errno.EIO)
         finally:
@@ -497,45 +537,97 @@ class Files:
         file.handles.remove(handle)
         file.inode.readers -= handle.reads
         others_write = any(each.writes for each in file.handles)
-        will_be_closed = others_write and file.writers and UNKNOWN not in file.writers
+        will_be_closed = others_write and file.authors and UNKNOWN not in file.authors
         try:
             if not file.handles or (handle.writes and not will_be_closed):
-                await self.store(file, may_retry=others_write)
+                await self.store(file, StoreReason.CLOSED, may_retry=others_write)
         finally:
             if not file.handles and self.opened.get(file.inode) is file:
                 del self.opened[file.inode]
                 await self._discard(file)
 
-    async def store(self, file: OpenFile, may_retry: bool = True) -> None:
-        """Store a file.  When this returns, the cluster has acknowledged all changes."""
+    async def store(self, file: OpenFile, reason: StoreReason, may_retry: bool = True) -> None:
+        """Store a file.  When this returns, the cluster has acknowledged all changes, or the file was removed."""
         inode = file.inode
-        if not (inode.is_dirty or file.error or inode.dentry.lock.locked):
+        ends_draft = reason is StoreReason.CLOSED and file.drafters
+        if not (inode.is_dirty or file.error or inode.dentry.lock.locked or ends_draft):
             return
-        async with self._changing(file, may_retry):
-            if not inode.is_dirty or inode.is_removed:
-                return
-            copy = self._copy(file)
-            sending = Deferred.fromCoroutine(self._send(file))
-            self._stores.add(sending)
-            try:
-                await sending
-            except CancelledError as error:
-                raise Unavailable("the mount was stopped while the cluster did not answer") from error
-            finally:
-                self._stores.remove(sending)
+        while True:  # a removal that has stopped the store gets the lock next, and may fail
+            async with self._changing(file, may_retry, reason is not StoreReason.UNASKED):
+                with suppress(Unwanted):
+                    if inode.is_dirty and not inode.is_removed:
+                        await self._store(file, reason)
+                    if reason is StoreReason.CLOSED and file.drafters and not inode.is_removed:
+                        await self._close_draft(file)
+                    return
 
-            inode.is_dirty = False
-            inode.edited_at = self._inodes.reactor.seconds()
-            file.stored = inode.size
-            file.checked_at = inode.edited_at
-            file.is_emptied = False
-            file.writers = set()
-            file.thread = None
-            if copy.missing() or file.is_appended:
-                await self._discard(file)
-            else:
-                await copy.mark_stored()
-            file.is_appended = True
+    async def _store(self, file: OpenFile, reason: StoreReason) -> None:
+        inode = file.inode
+        copy = self._copy(file)
+        is_draft = await self._until_stopped(self._send(file, reason))
+
+        inode.is_dirty = False
+        inode.edited_at = self._inodes.reactor.seconds()
+        file.stored = inode.size
+        file.checked_at = inode.edited_at
+        file.is_emptied = file.is_refused = False
+        file.drafters = (file.writers or {UNKNOWN}) if is_draft else set()
+        file.writers = set()
+        file.thread = None
+        file.pace = None
+        if copy.missing() or file.is_appended:
+            await self._discard(file)
+        else:
+            await copy.mark_stored()
+        file.is_appended = True
+
+    async def _close_draft(self, file: OpenFile) -> None:
+        """Make the stored draft an ordinary version.  Its bytes are safe, so the program hears of no failure."""
+        inode = file.inode
+        file.drafters = set()
+        try:
+            await self._until_stopped(self._storing.close_draft(inode.name, inode.version))
+        except DFSError as error:
+            self._warn(f"{inode.name!r} is stored, but stays a draft for up to an hour: {error.message}")
+
+    async def _until_stopped[T](self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a call that waits for the cluster, so that :meth:`give_up` can end it."""
+        running = Deferred.fromCoroutine(work)
+        self._stores.add(running)
+        try:
+            return await running
+        except CancelledError as error:
+            raise Unavailable("the mount was stopped while the cluster did not answer") from error
+        finally:
+            self._stores.remove(running)
+
+    def due(self) -> list[OpenFile]:
+        """The files whose changes have waited long enough to be stored unasked.  Call it every second."""
+        now = self._inodes.reactor.seconds()
+        waiting = (file for file in self.opened.values() if not file.inode.is_removed)
+        return [file for file in waiting if file.pace is not None and file.pace.is_due(now)]
+
+    async def can_store_unasked(self, file: OpenFile) -> bool:
+        """Whether the cluster answers, and knows drafts.  A store would hold up the program's writes while the cluster
+        is away.
+        """
+        try:
+            with suppress(FileNotFound, Forbidden):
+                await self._client.stat(file.inode.name)
+            return await self._client.takes_drafts(file.inode.name)
+        except Unavailable:
+            return False
+
+    async def store_unasked(self, file: OpenFile) -> None:
+        """Store a file's changes as a draft.  If the cluster refuses it for now, the user is told once."""
+        if file.pace is None:
+            return
+        try:
+            await self.store(file, StoreReason.UNASKED)
+        except DFSError as error:
+            if not file.is_refused:
+                self._warn(f"cannot store {file.inode.name!r} yet: {error.message}")
+            file.is_refused = True
 
     def is_held_up(self, seconds: float) -> bool:
         """Whether a store is under way, and the cluster has not answered for so long."""
@@ -546,30 +638,39 @@ class Files:
         for sending in list(self._stores):
             sending.cancel()
 
-    async def _send(self, file: OpenFile) -> None:
+    async def _send(self, file: OpenFile, reason: StoreReason) -> bool:
+        """Send the changes.  Returns whether they were stored as a draft."""
         inode = file.inode
-        if file.is_appended:
-            await self._append(file)
-        elif sum(each.end - each.start for each in self._copy(file).stored) > MAX_UNSHARED:
-            await self._edit(file)
-        else:
-            inode.version = (await self._replace(file)).file_id
-            inode.properties = self._properties(inode)
-
-    async def _replace(self, file: OpenFile) -> UploadResult:
         early = file.early
-        copy = self._copy(file)
-        if early is not None and early.name == file.inode.name and not early.result.called:
-            early.source.end(copy.size)
-            file.early = None
-            if isinstance(result := await early.result, Exception):
-                raise result
-            return result
+        if file.is_appended:
+            await self._append(file, file.draft(reason))
+        elif sum(each.end - each.start for each in self._copy(file).stored) > MAX_UNSHARED:
+            await self._edit(file, file.draft(reason))
+        elif early is not None and early.name == inode.name and not early.result.called:
+            await self._finish_early(file, early)
+            return True
+        else:
+            await self._replace(file, file.draft(reason))
+        return reason is not StoreReason.CLOSED
+
+    async def _finish_early(self, file: OpenFile, early: EarlyUpload) -> None:
+        early.source.end(self._copy(file).size)
+        file.early = None
+        if isinstance(result := await early.result, Exception):
+            raise result
+        self._replaced(file.inode, result)
+
+    async def _replace(self, file: OpenFile, draft: Draft | None) -> None:
         await self._cancel_early(file)  # its folder was renamed, or it failed some time ago
         await self._fetch_all(self._storing, file)
-        return await self._upload(file.inode, await self._source(copy, 0, copy.size))
+        source = await self._source(file, 0, self._copy(file).size)
+        self._replaced(file.inode, await self._upload(file.inode, source, draft))
 
-    async def _append(self, file: OpenFile) -> None:
+    def _replaced(self, inode: Inode, result: UploadResult) -> None:
+        inode.version = result.file_id
+        inode.properties = self._properties(inode)
+
+    async def _append(self, file: OpenFile, draft: Draft | None) -> None:
         """Store the new bytes as an append.  The bytes go to whatever regular file has the name now, and the inode
         becomes that file.
         """
@@ -579,7 +680,7 @@ class Files:
             with suppress(FileNotFound):
                 if type_of((await client.stat(inode.name)).properties or Properties()) != modes.S_IFREG:
                     raise PreconditionFailed(f"{inode.name!r} is no longer a regular file")
-        await self._upload(inode, await self._source(self._copy(file), file.stored, self._copy(file).size), True)
+        await self._upload(inode, await self._source(file, file.stored, self._copy(file).size), draft, True)
         size = inode.size
         try:
             self._inodes.update(inode, await client.stat(inode.name))
@@ -589,7 +690,7 @@ class Files:
         if inode.cached or inode.size != size:  # others may have written too
             self._inodes.invalidate(inode, 0)
 
-    async def _edit(self, file: OpenFile) -> None:
+    async def _edit(self, file: OpenFile, draft: Draft | None) -> None:
         inode = file.inode
         copy = self._copy(file)
         client = self._storing
@@ -605,11 +706,13 @@ class Files:
 
         async def stream(start: int, end: int) -> AsyncIterator[bytes]:
             for offset in range(start, end, CHUNK_SIZE):
+                file.check_wanted()
                 yield await read(offset, min(end, offset + CHUNK_SIZE))
 
         async def source(start: int, end: int) -> Uploadable:
+            file.check_wanted()
             if not copy.missing(start, end):
-                return await self._source(copy, start, end)
+                return await self._source(file, start, end)
             return await read(start, end) if end - start <= CHUNK_SIZE else stream(start, end)
 
         shared = [
@@ -617,19 +720,22 @@ class Files:
             for each in copy.stored
         ]
         properties = self._properties(inode)
-        options = self._replication(inode), self.options.chunk_size
+        options = self._replication(inode), self.options.chunk_size, draft
         info = await client.store_edit(Edit(inode.name, inode.version, copy.size, shared, source, properties, *options))
         inode.properties = properties
         self._inodes.update(inode, info)
 
-    async def _source(self, copy: LocalCopy, start: int, end: int) -> bytes | CopySource:
+    async def _source(self, file: OpenFile, start: int, end: int) -> bytes | CopySource:
+        copy = self._copy(file)
         if end - start <= MAX_IN_MEMORY:
             return await copy.read(start, end - start)
-        source = CopySource(copy, start, self.options.chunk_size)
+        source = CopySource(copy, start, self.options.chunk_size, file.check_wanted)
         source.end(end)
         return source
 
-    async def _upload(self, inode: Inode, source: bytes | CopySource, append: bool = False) -> UploadResult:
+    async def _upload(
+        self, inode: Inode, source: bytes | CopySource, draft: Draft | None, append: bool = False
+    ) -> UploadResult:
         properties = LateProperties(self._properties(inode), lambda _: self._properties(inode))
         return await self._storing.upload(
             source,
@@ -639,6 +745,7 @@ class Files:
             append=append,
             if_version=None if append else inode.version or None,
             properties=properties,
+            draft=draft,
         )
 
     def _properties(self, inode: Inode) -> Properties:
@@ -651,11 +758,12 @@ class Files:
         return info.replication if info and is_own else self.options.replication
 
     def _begin_early(self, file: OpenFile) -> None:
-        source = CopySource(self._copy(file), 0, self.options.chunk_size)
+        """Begin to upload a file that is being written.  It is a draft, because an ``fsync`` may end it."""
+        source = CopySource(self._copy(file), 0, self.options.chunk_size, file.check_wanted)
 
         async def upload() -> UploadResult | Exception:
             try:
-                return await self._upload(file.inode, source)
+                return await self._upload(file.inode, source, file.draft(StoreReason.SYNCED))
             except (DFSError, CancelledError) as error:
                 return error
 

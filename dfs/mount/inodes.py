@@ -16,8 +16,8 @@ import secrets
 import stat as modes
 import time
 from collections import Counter
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from itertools import count
 from typing import Any
 
@@ -121,12 +121,14 @@ class Dentry:
     :ivar part: the name within ``parent``; of the root, the mount's prefix.
     :ivar inodes: the versions that the kernel knows, the oldest first.
     :ivar is_removed: this mount took the name away, so nothing of the file is stored any more.
+    :ivar removals: how many calls wait for the lock in order to take the name away.
     """
 
     parent: Inode | None
     part: str
     inodes: list[Inode] = Factory(list)
     is_removed: bool = False
+    removals: int = 0
     lock: Lock = Factory(Lock)
 
     def detach(self) -> None:
@@ -375,6 +377,19 @@ class Inodes:
     def locked(self, dentry: Dentry | None) -> AbstractAsyncContextManager[None]:
         """The lock that every change of a file holds, whichever version it changes."""
         return Holding(self.reactor, dentry.lock.acquire(), dentry.lock.release) if dentry else nullcontext()
+
+    @asynccontextmanager
+    async def locked_for_removal(self, dentry: Dentry | None) -> AsyncIterator[None]:
+        """Like :meth:`locked`, for a call that takes the file's name away.  A store under way stops sending."""
+        if dentry is None:
+            yield
+            return
+        dentry.removals += 1
+        try:
+            async with self.locked(dentry):
+                yield
+        finally:
+            dentry.removals -= 1
 
     def owner(self, inode: Inode) -> tuple[int, int]:
         return (pair(inode.properties.get(OWNER)) if inode.properties.own else None) or self._user

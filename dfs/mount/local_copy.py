@@ -276,10 +276,12 @@ class LocalCopy:
 class CopySource:
     """The source of an upload that gives the chunks of a local copy from ``start`` on, each as soon as it is written.
 
+    :param check_wanted: is called before each chunk, and raises to end the upload.
     :ivar taken: the bytes before this offset belong to the upload and must not change.
     """
 
-    def __init__(self, copy: LocalCopy, start: int, chunk_size: int | None) -> None:
+    def __init__(self, copy: LocalCopy, start: int, chunk_size: int | None, check_wanted: Callable[[], None]) -> None:
+        self._check_wanted = check_wanted
         self._copy = copy
         self._start = start
         self._chunk_size = chunk_size or CHUNK_SIZE
@@ -312,6 +314,7 @@ class CopySource:
             await self.grown.passed()
         if start == self._end:
             return None
+        self._check_wanted()
         assert copy.file is not None
         self.taken = min(self._end, start + self._chunk_size)
         index = (start - self._start) // self._chunk_size

@@ -12,7 +12,7 @@ from attrs import evolve, frozen
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.levels import FAST_HASH_LEVEL, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_10
+from dfs.protocol.levels import FAST_HASH_LEVEL, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_10, LEVEL_11
 
 FileId = NewType("FileId", U64)  # from a replicated counter, never reused
 NodeNumber = NewType("NodeNumber", U32)  # given at first registration of an incarnation; 0 is none
@@ -162,6 +162,25 @@ class Merge:
     start: U64
 
 
+class StoreReason(enum.IntEnum):
+    """Why a mount stores an open file."""
+
+    CLOSED = 0  # the program has closed it, so the store is an ordinary version
+    SYNCED = 1  # the program has called ``fsync``
+    UNASKED = 2  # its changes have waited long enough
+
+
+@record
+class Draft:
+    """Marks a store of a file that a program keeps open, or has kept open (doc/adr/drafts.md).
+
+    :ivar continues: the same open file has stored a draft before.  If a draft has the name, this store supersedes it.
+    """
+
+    reason: StoreReason
+    continues: bool
+
+
 @record
 class FileSpec:
     """The guarantees that a writer asks for a new file, such as a lock.  It travels whole from the request to the
@@ -170,6 +189,7 @@ class FileSpec:
     Unlike Properties, SetProperties cannot replace it.
 
     ``fence`` is as in Operation, for small files, which get their names without one.  No file keeps it, or ``merge``.
+    Only a draft keeps ``draft``.
     """
 
     lock: Lock | None = None
@@ -177,6 +197,7 @@ class FileSpec:
     fence: U64 | None = None
     provenance: FromElsewhere = None
     merge: Annotated[Merge | None, Since(LEVEL_10)] = None
+    draft: Annotated[Draft | None, Since(LEVEL_11)] = None
 
     @property
     def is_imported(self) -> bool:

@@ -2,10 +2,12 @@
 
 from collections.abc import Awaitable, Callable
 
+from attrs import evolve
+
 from dfs.protocol.messages import FolderPolicy, GetPolicy
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, follows_policy
-from dfs.protocol.values import CopiesChosenBy, FileSpec
+from dfs.protocol.values import CopiesChosenBy, Draft, FileSpec
 from dfs.runtime.locks import Lock, locked
 
 POLICY_TTL = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one
@@ -24,10 +26,16 @@ class Policies:
         self._known: dict[str, tuple[float, FolderPolicy]] = {}
         self._asking = Lock()
 
-    async def copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
-        """The number of copies for a new file, and a FileSpec that says who chose it if the cluster would guess that
-        wrongly.
+    async def copies(self, name: str, asked: int | None, draft: Draft | None = None) -> tuple[int, FileSpec | None]:
+        """The number of copies for a new file, and its FileSpec.  That says who chose the number if the cluster would
+        guess it wrongly, and has the ``draft`` if the cluster knows drafts.
         """
+        copies, spec = await self._copies(name, asked)
+        if draft is not None and (await self.answer_for(name)).takes_drafts:
+            spec = evolve(spec or FileSpec(), draft=draft)
+        return copies, spec
+
+    async def _copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
         if asked is not None and not follows_policy(asked, None):
             return asked, None
         if (policy := await self.of(name)) is None:

@@ -24,7 +24,7 @@ from dfs.client.upload_route import Uploadable
 from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed, Unavailable
 from dfs.protocol.messages import Extent, ExtentPage, FileInfo, ListExtents, MultipartUpload, Part, Source
 from dfs.protocol.messages.multipart import MAX_PARTS
-from dfs.protocol.values import Properties
+from dfs.protocol.values import Draft, Properties
 from dfs.runtime.concurrency import gather
 
 FREE_PIECES = 8  # that a file of any size may have
@@ -68,6 +68,7 @@ class Edit:
     properties: Properties
     replication: int | None = None
     chunk_size: int | None = None
+    draft: Draft | None = None
 
 
 def max_pieces(size: int) -> int:
@@ -149,7 +150,7 @@ class Editor:
         :raises PreconditionFailed, FileExists, FileNotFound: the name has another version than ``edit.version``.
         """
         pieces = await self._plan(edit)
-        upload = await self._multipart.begin(edit.name, edit.properties, edit.replication)
+        upload = await self._multipart.begin(edit.name, edit.properties, edit.replication, draft=edit.draft)
         waiting = enumerate(pieces, 1)
         parts: dict[int, Part] = {}
 

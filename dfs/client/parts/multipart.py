@@ -32,6 +32,7 @@ from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.values import (
     ANYTHING,
     NOTHING,
+    Draft,
     FileSpec,
     Lock,
     PartKey,
@@ -72,11 +73,12 @@ class Multipart:
         replication: int | None = None,
         *,
         lock: Lock | None = None,
+        draft: Draft | None = None,
     ) -> MultipartUpload:
-        """Open an upload.  Nothing happens to the name before :meth:`complete`."""
+        """Open an upload.  Nothing happens to the name before :meth:`complete`.  ``draft`` is for the mount."""
         check_name(name)
         kept = with_checksums(properties, None)
-        copies, spec = await self._context.policies.copies(name, replication)
+        copies, spec = await self._context.policies.copies(name, replication, draft)
         spec = spec if lock is None else evolve(spec or FileSpec(), lock=lock)
         return await self._context.mutate(
             lambda operation: m.BeginMultipart(operation, name, copies, kept, spec), MultipartUpload

@@ -14,9 +14,9 @@ from attrs import fields_dict, frozen
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
-from dfs.metaserver.tables.records import Check, KeyRecord, SealedSecrets, Short, Walker, WalkRecord
+from dfs.metaserver.tables.records import READ_GRACE_MS, Check, KeyRecord, SealedSecrets, Short, Walker, WalkRecord
 from dfs.protocol import messages
-from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_9
+from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_9, LEVEL_11
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, MessageText
 from dfs.protocol.messages import ChunkCommit, NewUpload, Operation
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
@@ -684,9 +684,10 @@ class SetBalancing:
 
 @record
 class SetTrashTime:
-    """Set how long files that are deleted or replaced from now on stay in the trash."""
+    """Set how long files that are deleted or replaced from now on stay in the trash.  See Head."""
 
     keep_ms: U64
+    grace_ms: Annotated[U64, Since(LEVEL_11)] = READ_GRACE_MS
 
 
 @record

@@ -13,12 +13,14 @@ from dfs.metaserver.background.clock import set_clock
 from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import multipart, queries
-from dfs.protocol.messages import Done, RecordSpace
+from dfs.protocol.levels import LEVEL_11
+from dfs.protocol.messages import CloseDraft, Done, RecordSpace
 from dfs.protocol.messages.space import SPARED_MS
 
 MAX_EXPIRED = 100  # uploads in one round
 MAX_ENDED = 256  # deleted files whose waiting ends in one round
 JUST_WRITTEN_MS = 5_000
+IDLE_DRAFT_MS = 3_600_000  # after which a draft is closed
 
 
 async def expire_uploads(leader: Leader) -> bool:
@@ -52,6 +54,22 @@ async def end_multiparts(leader: Leader) -> bool:
     return bool(due)
 
 
+async def close_idle_drafts(leader: Leader) -> bool:
+    """Close the drafts that have not changed for long.  Their mounts may have died, and they would never get their
+    events and their locks.
+    """
+    head = await leader.head.read_stale()
+    if head is None:
+        return False
+    oldest = await leader.open_drafts.read_stale()
+    idle = [(file_id, file) for file_id, file in oldest if file.since // 1000 + IDLE_DRAFT_MS <= head.time_ms]
+    for file_id, file in idle:
+        if not leader.active:
+            return False
+        await leader.services.database.propose(CloseDraft(file.name, file_id), Done)
+    return bool(idle)
+
+
 async def close_ranges(leader: Leader) -> bool:
     """Close a range of reserved file ids whose time is over.  Inventories then find what interrupted writers left."""
     services = leader.services
@@ -80,8 +98,9 @@ async def purge_trash(leader: Leader) -> bool:
         return False
 
     keep_ms = int(services.config.keep_deleted * 1000)
-    if head.keep_ms != keep_ms:
-        await services.database.propose(SetTrashTime(keep_ms), Changed)
+    grace_ms = int(services.config.read_grace * 1000) if leader.feature_level.has(LEVEL_11) else head.grace_ms
+    if (head.keep_ms, head.grace_ms) != (keep_ms, grace_ms):
+        await services.database.propose(SetTrashTime(keep_ms, grace_ms), Changed)
 
     lists = await leader.ended_lists.read_stale()
     for extents in lists:

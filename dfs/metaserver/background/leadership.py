@@ -98,6 +98,7 @@ JOBS: dict[PeriodicJob, JobSpec] = {
     PeriodicJob.SPACE_SAMPLES: JobSpec(2.0, housekeeping.record_space),
     PeriodicJob.EXPIRED_UPLOADS: JobSpec(1.0, housekeeping.expire_uploads),
     PeriodicJob.MULTIPART_UPLOADS: JobSpec(5.0, housekeeping.end_multiparts),
+    PeriodicJob.IDLE_DRAFTS: JobSpec(60.0, housekeeping.close_idle_drafts),
     PeriodicJob.RESERVED_IDS: JobSpec(5.0, housekeeping.close_ranges),
     PeriodicJob.DELETED_FILES: JobSpec(1.0, housekeeping.purge_trash),
     PeriodicJob.USAGE: JobSpec(10.0, folders.count_names),

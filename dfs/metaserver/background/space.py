@@ -6,6 +6,7 @@ disk that the whole trash could not help, or one that the present files alone wo
 redundancy.  An upload of unknown size costs only its own top folder's trash (dfs.metaserver.leader.trash.OpenEnded).
 """
 
+from collections.abc import AsyncIterator
 from typing import NamedTuple
 
 from twisted.logger import Logger
@@ -14,6 +15,7 @@ from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import Margins, Need
 from dfs.metaserver.tables import queries, space
+from dfs.metaserver.tables.records import FileRecord
 from dfs.protocol.messages import TrashCause
 from dfs.protocol.messages.folders import top_folder
 
@@ -94,17 +96,14 @@ def _shortage(leader: Leader, margins: Margins, need: Need, copies: int, idle: i
 
 
 async def _end_early(leader: Leader, missing: int, folder: str | None) -> None:
-    """Purge the oldest deleted files until about ``missing`` bytes are freed.
+    """Purge drafts, and then the oldest deleted files, until about ``missing`` bytes are freed.
 
     :param folder: the top folder whose files may end.  None is all.
     """
-    database = leader.services.database
     count = 0
-    after = (0, 0)
-    while missing > 0 and (page := await database.read_stale(queries.next_in_trash, MAX_ENDED, after)):
+    async for page in _pages(leader):
         ended: list[int] = []
         for file_id, file in page:
-            after = file.ends_ms, file_id
             if missing > 0 and folder in (None, top_folder(file.name)):
                 ended.append(file_id)
                 missing -= 0 if file.past.is_stand_in else file.size * file.replication
@@ -117,5 +116,16 @@ async def _end_early(leader: Leader, missing: int, folder: str | None) -> None:
         now = leader.services.seconds()
         leader.returning.trash_waits_since = None
         leader.returning.expect(now)
+        if missing <= 0:
+            break
     if count:
         _log.warn("the disks are nearly full, so the trash ends early; deleted files ended: {count}", count=count)
+
+
+async def _pages(leader: Leader) -> AsyncIterator[list[tuple[int, FileRecord]]]:
+    """The trash in the order in which it gives way."""
+    for query in (queries.drafts_in_trash, queries.next_in_trash):
+        after = (0, 0)
+        while page := await leader.services.database.read_stale(query, MAX_ENDED, after):
+            yield page
+            after = page[-1][1].ends_ms, page[-1][0]

@@ -68,6 +68,7 @@ from dfs.runtime.rest import Rest
 _log = Logger()
 
 MAX_DOUBLINGS = 4  # of the time until a node that came back counts as settled
+MAX_DRAFTS = 8  # that one round closes
 MAX_LISTS = 64  # lists of extents that are taken apart in one round
 
 
@@ -166,6 +167,7 @@ class Leader:
         self.feed_progress = Cached(services.database, services.machine.feed_progress)
         self.trash_cut = Cached(services.database, schema.TRASH_CUT.get)
         self.ended_lists = Cached(services.database, lambda store: queries.ended_lists(store, MAX_LISTS))
+        self.open_drafts = Cached(services.database, lambda store: queries.oldest_open_drafts(store, MAX_DRAFTS))
         self.half_moved = Cached(services.database, import_notes.half_moved)
         self.head = PresentHead(services)
         self.events_and_balance = Cached(services.database, eventlog.events_and_balance)

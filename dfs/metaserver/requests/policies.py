@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
@@ -11,6 +12,7 @@ from dfs.metaserver.tables import conversions, space
 from dfs.metaserver.tables.records import Stage
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, NotReady
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, capacity_for, does_not_fit, policy_for
 from dfs.protocol.values import BLOCK, NodeState
 
@@ -37,12 +39,13 @@ class PolicyRequests:
         """
         leader = self._leading()
         state = leader.conversions
+        answer = partial(m.FolderPolicy, reserves_parts=True, takes_drafts=leader.feature_level.has(LEVEL_11))
         if state.has_policies is False:
-            return m.FolderPolicy("", None, reserves_parts=True)
+            return answer("", None)
         found: m.FolderPolicy = await self._database.read_stale(conversions.policy_of, request.folder)
         large = _large_chunk(leader, found.policy.scheme) if found.policy else 0
         is_behind = len(state.waiting) > MAX_BACKLOG
-        return m.FolderPolicy(found.folder, found.policy, is_behind, large, fast_shards=True, reserves_parts=True)
+        return answer(found.folder, found.policy, is_behind, large, fast_shards=True)
 
     async def set(self, request: m.SetPolicy) -> m.Done:
         """Set a folder's redundancy policy.  Raises BadRequest for too few disks or too little free space."""

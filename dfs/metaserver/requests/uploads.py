@@ -182,6 +182,10 @@ class UploadRequests:
         self._leading()
         return await self._database.propose(request, FileInfo)
 
+    async def close_draft(self, request: m.CloseDraft) -> m.Done:
+        self._leading()
+        return await self._database.propose(request, m.Done)
+
     async def compose(self, request: m.ComposeFile) -> FileInfo:
         leader = self._leading()
         await full_disks.check_members(leader)

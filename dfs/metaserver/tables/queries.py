@@ -342,6 +342,19 @@ def next_in_trash(store: IKeyValueStore, limit: int, after: tuple[int, int] = (0
     return [(file_id := schema.file_id_of(key), readable_file(store, file_id)) for key, _ in pairs]
 
 
+def drafts_in_trash(store: IKeyValueStore, limit: int, after: tuple[int, int] = (0, 0)) -> list[tuple[int, FileRecord]]:
+    """Like :func:`next_in_trash`, for the superseded drafts alone."""
+    table = schema.TRASHED_DRAFTS
+    pairs = store.scan(table.key(after[0], after[1] + 1), prefix_end(table.letter), limit)
+    return [(file_id := schema.file_id_of(key), readable_file(store, file_id)) for key, _ in pairs]
+
+
+def oldest_open_drafts(store: IKeyValueStore, limit: int) -> list[tuple[int, FileRecord]]:
+    """The ids and records of the drafts that have had their names for the longest time."""
+    names = (schema.OPEN_DRAFTS.parse(key)[1] for key, _ in schema.OPEN_DRAFTS.scan(store, limit))
+    return [found for name in names if (found := named_file(store, name))]
+
+
 def due_in_trash(store: IKeyValueStore, now_ms: int, at_least: int, limit: int) -> list[tuple[int, FileRecord]]:
     """Like :func:`next_in_trash`, but only the files whose trash time is over, or the first ``at_least`` if those are
     more.  The leader asks every second, and mostly none is due.

@@ -32,6 +32,7 @@ from dfs.protocol.rights.beginnings import MAX_BEGINNINGS, Beginning
 from dfs.protocol.values import (
     MAX_NAME,
     NOTHING,
+    Draft,
     FastHashes,
     FromElsewhere,
     Name,
@@ -48,6 +49,7 @@ HELD = KEPT - 1  # that of a file which a version, a window or a snapshot holds
 NEVER = (1 << 64) - 1  # above every stamp
 UNENDING_MS = 100 * 365 * 86_400_000  # the cluster time of an end that waits for a person, after a restore
 MAX_CLOCKS = 1 << 14  # rows of CLOCKS.  Each outage adds one, so they last for 44 years of daily starts.
+READ_GRACE_MS = 600_000  # the default of DFS_READ_GRACE
 FORMER_MAX_CLOCKS = 1024  # below AGE_LEVEL
 RANGE_IDS = 1024  # ids that a leader reserves at once
 MAX_FOLLOWED = 8  # top folders that are recorded for shared bytes
@@ -91,6 +93,7 @@ class History:
     :ivar stand_in: the latest stand-in that it has left behind.
     :ivar until: the stamp at which it lost its name.  ``snapshot`` is that of the snapshot that holds it.
     :ivar order: for a null version that has got its name back, the place among the versions that it had before.
+    :ivar is_fleeting: it is a draft, and not the first of its hour.
     """
 
     version_id: U64 = 0
@@ -106,6 +109,7 @@ class History:
     has_default_lock: Annotated[bool, Since(LEVEL_6)] = False
     aged_from: Annotated[U64 | None, Since(LEVEL_6)] = None
     former_age_ms: Annotated[U64 | None, Since(LEVEL_6)] = None
+    is_fleeting: Annotated[bool, Since(LEVEL_11)] = False
 
 
 _NO_HISTORY = History()
@@ -149,6 +153,19 @@ class FileRecord:
     @property
     def provenance(self) -> Provenance | None:
         return self.spec.provenance if self.spec else None
+
+    @property
+    def draft(self) -> Draft | None:
+        return self.spec.draft if self.spec else None
+
+    @property
+    def is_draft(self) -> bool:
+        return self.spec is not None and self.spec.draft is not None
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether the trash shows and counts this file while it holds it."""
+        return not (self.past.is_stand_in or self.past.is_fleeting)
 
     @property
     def order(self) -> int:
@@ -887,7 +904,7 @@ class Head:
     It is mutable, because the commands of one apply change it in turn.  ``file_counter``, ``generation`` and ``node``
     are the last ones issued.  ``chunks`` counts committed chunks, and ``files`` and ``file_bytes`` count files that
     have a name.  A deleted file stays in the trash for ``keep_ms``; ``waiting`` and ``waiting_bytes`` count those
-    there.
+    there.  A fleeting draft stays for at most ``grace_ms``.
     """
 
     cluster_id: Bytes16
@@ -926,6 +943,7 @@ class Head:
     audit_start: Annotated[U64, Since(LEVEL_8)] = 0  # the position of the first row of schema.AUDIT
     audit_end: Annotated[U64, Since(LEVEL_8)] = 0  # that of the next one
     audit_gap: Annotated[GapCause, Since(LEVEL_8)] = GapCause.NONE  # since the last row
+    grace_ms: Annotated[U64, Since(LEVEL_11)] = READ_GRACE_MS
 
     def copied(self) -> Head:
         """A copy of the head.  This runs for every command, so it avoids ``copy``, which takes ten times as long."""

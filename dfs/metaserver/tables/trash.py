@@ -15,7 +15,7 @@ KEY_LENGTH = 16  # bytes of a key of WAITING, behind its letter
 
 
 def list_trash(store: IKeyValueStore, request: ListTrash, user: Principal) -> TrashPage:
-    """A page of the trash, without its stand-ins and the files that the user does not reach.  Raises BadRequest."""
+    """A page of the trash, with the listed files that the user reaches.  Raises BadRequest."""
     check_limit(request.limit)
     reach = Reach(store, user)
     rows = _rows(reach.view(), request, user)
@@ -24,7 +24,7 @@ def list_trash(store: IKeyValueStore, request: ListTrash, user: Principal) -> Tr
     size = 0
     for key, file_id in rows[: request.limit]:
         file = FILES.get(store, file_id)
-        if file and file.state is FileState.TRASHED and not file.past.is_stand_in:
+        if file and file.state is FileState.TRASHED and file.is_listed:
             if file.name.startswith(request.prefix) and (user.is_unlimited or reach.has_file(file)):
                 until = file.past.until
                 until_ms = clock.wall_time(clocks, until) if until else 0

@@ -429,6 +429,14 @@ class SetProperties:
 
 
 @record
+class CloseDraft:
+    """Make the draft ``file_id`` an ordinary version, if it still has this name.  It can be repeated."""
+
+    name: Name
+    file_id: U64
+
+
+@record
 class Source:
     """A range of a file from which another is composed.  ``version`` 0 stands for whatever has the name, and ``length``
     None for all from ``offset`` on.

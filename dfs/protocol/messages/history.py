@@ -10,7 +10,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U64, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_10
+from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_10, LEVEL_11
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages.files import Delimiter, FileInfo, Operation
 from dfs.protocol.messages.folders import HistorySettings, Locking, Versioning
@@ -315,7 +315,10 @@ class Cause(enum.IntEnum):
 
 @record
 class Change:
-    """One entry in a folder's feed of changes.  ``properties`` are not stored: see ListChanges."""
+    """One entry in a folder's feed of changes.  ``properties`` are not stored: see ListChanges.
+
+    :ivar is_draft: the name has got a draft.  A backup copies it, but it is no event.
+    """
 
     stamp: U64
     name: Name
@@ -326,6 +329,7 @@ class Change:
     etag: Annotated[str, Text(255)]
     cause: Annotated[Cause, Since(LEVEL_7)] = Cause.PLAIN
     properties: Annotated[Properties | None, Since(LEVEL_7)] = None
+    is_draft: Annotated[bool, Since(LEVEL_11)] = False
 
 
 @record

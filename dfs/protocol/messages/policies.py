@@ -4,7 +4,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
-from dfs.protocol.levels import FAST_SHARDS_LEVEL, LEVEL_5, LEVEL_6, RESERVED_PARTS_LEVEL
+from dfs.protocol.levels import FAST_SHARDS_LEVEL, LEVEL_5, LEVEL_6, LEVEL_11, RESERVED_PARTS_LEVEL
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MessageText
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.redundancy import Policy, Scheme
@@ -27,7 +27,7 @@ class FolderPolicy:
     default.  Without a policy stored files stay as they are, and new ones get three copies.  ``is_behind`` tells a
     writer of level 5 that many chunks wait for their conversion, so that it codes even short ones itself.
     ``large_chunk`` is the chunk size for long files, or 0 for the usual ones.  ``fast_shards`` and ``reserves_parts``
-    are set for writers of 0.8.0, which still ask for them.
+    are set for writers of 0.8.0, which still ask for them.  ``takes_drafts``: all metadata servers know drafts.
     """
 
     folder: Name
@@ -36,6 +36,7 @@ class FolderPolicy:
     large_chunk: Annotated[U32, Since(LEVEL_6)] = 0
     fast_shards: Annotated[bool, Since(FAST_SHARDS_LEVEL)] = False
     reserves_parts: Annotated[bool, Since(RESERVED_PARTS_LEVEL)] = False
+    takes_drafts: Annotated[bool, Since(LEVEL_11)] = False
 
 
 @record

@@ -11,7 +11,7 @@ from attrs import asdict
 from dfs.kv.interfaces import IKeyValueStore, scan_all
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.name_row import copy_of
-from dfs.metaserver.tables.records import NEVER, FileRecord, FileState, Holder
+from dfs.metaserver.tables.records import NEVER, UNENDING_MS, FileRecord, FileState, Holder
 from dfs.metaserver.tables.table import Table
 from dfs.protocol.messages.folders import top_folder
 
@@ -32,7 +32,7 @@ def history_problem(store: IKeyValueStore) -> str:
 
     held = {holder: {at: file for at, file in past.items() if file.past.holder is holder} for holder in Holder}
     former = {(file.name, file.past.until): file_id for file_id, file in past.items() if file.past.until}
-    visible = [file for file in held[Holder.TRASH].values() if not file.past.is_stand_in]
+    visible = [file for file in held[Holder.TRASH].values() if file.is_listed]
     names = rows(store, schema.NAMES)
     copies = {name: row.copy for name, row in names.items() if row.copy}
 
@@ -41,6 +41,15 @@ def history_problem(store: IKeyValueStore) -> str:
         "former names": ({key: row.number for key, row in rows(store, schema.FORMER).items()}, former),
         "the copies in the rows of names": (copies, {name: copy_of(files[names[name].number]) for name in copies}),
         "the trash": (set(rows(store, schema.WAITING)), {(f.ends_ms, at) for at, f in held[Holder.TRASH].items()}),
+        "the open drafts": (
+            set(rows(store, schema.OPEN_DRAFTS)),
+            {(file.since, file.name) for file in files.values() if file.is_draft and file.state is FileState.LIVE},
+        ),
+        "the drafts in the trash": (
+            set(rows(store, schema.TRASHED_DRAFTS)),
+            {(f.ends_ms, at) for at, f in held[Holder.TRASH].items() if f.is_draft and f.ends_ms != UNENDING_MS},
+        ),
+        "the drafts among the versions": ([file for file in held[Holder.VERSION].values() if file.is_draft], []),
         "windows": (
             set(rows(store, schema.IN_WINDOW)),
             {(top_folder(file.name), file.past.until, at) for at, file in held[Holder.WINDOW].items()},
@@ -85,8 +94,8 @@ def _true_usage(held: dict[Holder, dict[int, FileRecord]], versioned: list[str])
             elif file.past.until:
                 kind = "trashed" if holder is Holder.TRASH else "held"
                 usage[folder, kind] += 1
-                is_trashed_stand_in = holder is Holder.TRASH and file.past.is_stand_in
-                usage[folder, f"{kind}_bytes"] += 0 if is_trashed_stand_in else file.size
+                is_unlisted = holder is Holder.TRASH and not file.is_listed
+                usage[folder, f"{kind}_bytes"] += 0 if is_unlisted else file.size
     return usage
 
 

@@ -12,6 +12,7 @@ The features that are built on it::
     merges                            an append replaces small pieces by one
     expiry due                        files and versions are deleted by age; when each name is due
     snapshots versions locks feed     the past of a folder
+    drafts                            the stores of a file that stays open
     provenance                        the time and the age that a version had at another service
     mirrors                           how far a copy in another place is
     whole_mirrors mirror_work         a mirror of all buckets; the buckets in which it has work

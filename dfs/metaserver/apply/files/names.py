@@ -10,7 +10,7 @@ from attrs import evolve
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CopyFiles
-from dfs.metaserver.apply.files import due, feed, following, locks, past, provenance, quota, settings, versions
+from dfs.metaserver.apply.files import drafts, due, feed, following, locks, past, provenance, quota, settings, versions
 from dfs.metaserver.tables import expiry
 from dfs.metaserver.tables.clock import DAY_MS
 from dfs.metaserver.tables.records import KEPT, NEVER, FileRecord, FileState, History, Holder
@@ -65,11 +65,16 @@ def link(
 
     if (former := state.named_file(file.name)) is not None:
         _remove_name(state, former[1])
-        past.keep(state, *former, versions.outlives(state, former[1], coming), is_restoring)
+        if drafts.supersedes(file, former[1]):
+            past.keep(state, *former, False, is_restoring)
+            file = drafts.following(state, file, former[1])
+        else:
+            replaced = drafts.closed(state, former[1])
+            past.keep(state, former[0], replaced, versions.outlives(state, replaced, coming), is_restoring)
         if not (coming and coming.import_id):
             file = _changed(state, file, _last_change(state, former[1]) + 1)
     if state.has_level(LEVEL_5):
-        file = locks.begin(state, versions.begin(state, file, coming))
+        file = drafts.begin(state, versions.begin(state, file, coming))
     settings.name_came(state, file.name)
     state.effects.append(Effect.OTHER if file.name.endswith("/") else Effect.FILE_STORED)
     return _give_name(state, file_id, file, checks_quota and not is_restoring, _unless_imported(cause, coming))
@@ -81,20 +86,23 @@ def unlink(state: Transaction, file_id: int, file: FileRecord, coming: Provenanc
     """
     state.effects.append(Effect.OTHER if file.name.endswith("/") else Effect.FILE_DELETED)
     _remove_name(state, file)
-    past.keep(state, file_id, file, versions.outlives(state, file, coming))
+    past.keep(state, file_id, drafts.closed(state, file), versions.outlives(state, file, coming))
     return vacate(state, file.name, file, coming)
 
 
 def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, checks_quota: bool) -> FileRecord:
     """Link an existing file id again with the record ``new``: for a rename, a change of properties, or a restore.
-    Returns the record as stored.
+    Returns the record as stored.  A draft stays one only through a change of properties.
     """
     is_live = file.state is FileState.LIVE
+    stays_draft = is_live and new.name == file.name and drafts.can_be_superseded(file)
     if is_live:
         _remove_name(state, file)
-    is_version = versions.outlives(state, file) if is_live else file.past.holder is Holder.VERSION
+        file = file if stays_draft else drafts.closed(state, file)
+    is_version = versions.outlives(state, file) and not stays_draft if is_live else file.past.holder is Holder.VERSION
     stand_in = past.leave_stand_in(state, file_id, file, is_version)
     new = evolve(locks.without(provenance.without(new)), ends_ms=0, history=_inherited_history(file, stand_in))
+    new = drafts.following(state, new, file) if stays_draft else drafts.without(new)
     if is_live and _expires_sooner(state, new, file):
         new = _with_new_age(state, new)
     elif is_live and state.has_level(LEVEL_6):
@@ -138,7 +146,7 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
 
     if erased.info is not None and file is not None and file.state is FileState.LIVE:
         _remove_name(state, file)
-        past.keep(state, erased.info.file_id, file, False)
+        past.keep(state, erased.info.file_id, drafts.without(file), False)
     else:
         versions.drop(state, name, version_id)
     feed.note(state, name, ChangeKind.DELETED if erased.is_latest and file else ChangeKind.ERASED, version_id)
@@ -205,6 +213,7 @@ def _give_name(
     if quota.count(state, file.name, 1, file.size) and file.size and checks_quota:
         quota.check(state, file.name, 0)
     state.put_named_file(file_id, file)
+    drafts.index(state, file, 1)
     state.head.files += 1
     state.head.file_bytes += file.size
     walks.stored(state, file_id, file)
@@ -216,6 +225,7 @@ def _give_name(
 def _remove_name(state: Transaction, file: FileRecord) -> None:
     quota.count(state, file.name, -1, -file.size)
     state.put(NAMES, file.name, None)
+    drafts.index(state, file, -1)
     state.head.files -= 1
     state.head.file_bytes -= file.size
 

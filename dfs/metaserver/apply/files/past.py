@@ -11,6 +11,9 @@ next:
 
 A file that ends raises its folder's floor to its ``until``.  So every moment from the floor on is exact.
 
+A fleeting draft (dfs.metaserver.apply.files.drafts) is in the trash only for the grace of open readers, and no window
+holds it.  When it ends, the state before it takes over its span, so the floor stays where it is.
+
 Tables that came from a backup do not know which files were restored since.  So what had no name in the backup is
 *spared*: when its holder lets go, it waits in the trash until a person empties that.  The same holds after
 a fork for what had no name when the branches parted, because the branch that was given up may have restored it.
@@ -40,6 +43,7 @@ from dfs.metaserver.tables.schema import (
     LINEAGE,
     NULL_VERSIONS,
     REBUILD,
+    TRASHED_DRAFTS,
     VERSIONS,
     WAITING,
 )
@@ -79,9 +83,7 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
         file = evolve(file, history=evolve(file.past, is_stand_in=False))
     passed_on = _with_next_holder(state, file, False, was_version)
     if passed_on.state is FileState.LIVE and file.past.holder in (Holder.WINDOW, Holder.SNAPSHOT):
-        rebuild = state.get(REBUILD)
-        was_nameless_in_backup = rebuild is not None and file.past.until <= rebuild.stamp
-        if was_nameless_in_backup:
+        if _was_nameless_in_backup(state, file):
             passed_on = _spared(file)
     is_ending = passed_on.state is FileState.LIVE
     if is_ending and file.past.holder is not Holder.TRASH and was_nameless_at_fork(state, file):
@@ -89,6 +91,11 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
     _store_or_end(state, file_id, passed_on)
     if passed_on.state is FileState.HELD and file.state is FileState.TRASHED and file.past.is_stand_in:
         walks.moved(state, file_id)  # in the trash it may have been too fleeting for its bytes to follow it
+
+
+def _was_nameless_in_backup(state: Transaction, file: FileRecord) -> bool:
+    rebuild = state.get(REBUILD)
+    return rebuild is not None and file.past.until <= rebuild.stamp
 
 
 def was_nameless_at_fork(state: Transaction, file: FileRecord) -> bool:
@@ -111,7 +118,7 @@ def spare_in_trash(state: Transaction, file_id: int) -> None:
 
 
 def _spared(file: FileRecord) -> FileRecord:
-    history = file.history and evolve(file.past, holder=Holder.TRASH, snapshot=0, is_stand_in=False)
+    history = file.history and evolve(file.past, holder=Holder.TRASH, snapshot=0, is_stand_in=False, is_fleeting=False)
     return evolve(file, ends_ms=UNENDING_MS, history=history)
 
 
@@ -199,8 +206,9 @@ def _with_next_holder(state: Transaction, file: FileRecord, is_version: bool, wa
     if is_version:
         holder = Holder.VERSION
     elif wants_trash and state.head.keep_ms:
-        ends_ms = min(state.head.time_ms + state.head.keep_ms, HELD - 1)
-    elif until > window_start(state, file.name):
+        keep_ms = min(state.head.keep_ms, state.head.grace_ms) if file.past.is_fleeting else state.head.keep_ms
+        ends_ms = min(state.head.time_ms + keep_ms, HELD - 1)
+    elif until > window_start(state, file.name) and not file.past.is_fleeting:
         holder = Holder.WINDOW
     elif later < len(record.snapshots) and record.snapshots[later] < until:
         holder = Holder.SNAPSHOT
@@ -227,7 +235,43 @@ def _store_or_end(state: Transaction, file_id: int, file: FileRecord) -> None:
 def _forget(state: Transaction, file: FileRecord) -> None:
     if file.past.until:
         state.put(FORMER, file.name, file.past.until, None)
-        note_gap(state, file.name, file.past.until)
+        if not (file.past.is_fleeting and _pass_on_span(state, file)):
+            note_gap(state, file.name, file.past.until)
+
+
+def _pass_on_span(state: Transaction, draft: FileRecord) -> bool:
+    """Give the span of a fleeting draft that ends to the state before it.  Returns False if that is gone, or if it may
+    have to be spared, which depends on its ``until``.
+    """
+    file_id = state.number(FORMER, draft.name, draft.since)
+    file = state.file(file_id) if file_id else None
+    if not file_id or file is None or _was_nameless_in_backup(state, file) or was_nameless_at_fork(state, file):
+        return False
+
+    until = draft.past.until
+    longer = evolve(file, history=evolve(file.past, until=until))
+    if file.state is FileState.TRASHED and file.ends_ms != UNENDING_MS and not file.past.is_fleeting:
+        longer = evolve(longer, ends_ms=min(file.ends_ms + until // 1000 - draft.since // 1000, HELD - 1))
+    _index(state, file_id, file, -1)
+    _index(state, file_id, longer, 1)
+    state.put(FORMER, file.name, draft.since, None)
+    state.put(FORMER, file.name, until, NumberRecord(file_id))
+    state.put_file(file_id, longer)
+    return True
+
+
+def _index(state: Transaction, file_id: int, file: FileRecord, step: int) -> None:
+    """Add a file to the index of the trash, the window or its snapshot, or with ``step`` -1 remove it."""
+    history = file.past
+    mark = MARK if step > 0 else None
+    if history.holder is Holder.TRASH:
+        state.put(WAITING, file.ends_ms, file_id, mark)
+        if file.is_draft and file.ends_ms != UNENDING_MS:
+            state.put(TRASHED_DRAFTS, file.ends_ms, file_id, mark)
+    elif history.holder is Holder.WINDOW:
+        state.put(IN_WINDOW, top_folder(file.name), history.until, file_id, mark)
+    elif history.holder is Holder.SNAPSHOT:
+        state.put(IN_SNAPSHOT, top_folder(file.name), history.snapshot, file_id, mark)
 
 
 def _hold(state: Transaction, file_id: int, file: FileRecord, step: int) -> None:
@@ -235,22 +279,19 @@ def _hold(state: Transaction, file_id: int, file: FileRecord, step: int) -> None
     head = state.head
     history = file.past
     folder = top_folder(file.name)
-    mark = MARK if step > 0 else None
     size = step * file.size
 
+    _index(state, file_id, file, step)
     if history.holder is Holder.VERSION:
         row = VersionRecord(history.version_id, file_id, file.last_change_ms)
         put_version(state, file.name, file.order, row, step, file.size)
     elif history.holder is Holder.TRASH:
-        state.put(WAITING, file.ends_ms, file_id, mark)
         if history.until:
-            quota.count_past(state, folder, trashed=step, trashed_bytes=0 if history.is_stand_in else size)
+            quota.count_past(state, folder, trashed=step, trashed_bytes=size if file.is_listed else 0)
     else:
-        table = IN_WINDOW if history.holder is Holder.WINDOW else IN_SNAPSHOT
-        state.put(table, folder, history.snapshot if table is IN_SNAPSHOT else history.until, file_id, mark)
         quota.count_past(state, folder, held=step, held_bytes=size)
 
-    if history.holder is Holder.TRASH and not history.is_stand_in:
+    if history.holder is Holder.TRASH and file.is_listed:
         head.waiting += step
         head.waiting_bytes += size
     else:

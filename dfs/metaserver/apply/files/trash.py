@@ -95,6 +95,7 @@ def erase_older_version(state: Transaction, command: EraseOlderVersion) -> Versi
 
 def set_time(state: Transaction, command: SetTrashTime) -> Changed:
     state.head.keep_ms = command.keep_ms
+    state.head.grace_ms = command.grace_ms
     return Changed(1)
 
 
@@ -113,7 +114,7 @@ def purge(state: Transaction, command: PurgeTrash) -> Changed:
                 continue
             past.let_go(state, file_id, file)
             count += 1
-            if file.ends_ms > now_ms:
+            if file.ends_ms > now_ms and not file.past.is_fleeting:
                 cut_short.append(file.ends_ms)
 
     if command.cause is not None and cut_short:

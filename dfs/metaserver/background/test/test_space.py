@@ -15,7 +15,7 @@ from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol.messages import DeleteFile
-from dfs.protocol.values import NodeState
+from dfs.protocol.values import ANYTHING, Draft, FileSpec, NodeState, StoreReason
 from dfs.runtime.options import WriteQuorum
 
 TOTAL = 1 << 40
@@ -29,11 +29,12 @@ def view(number, state=NodeState.ALIVE, total=TOTAL, is_awaited=False):
 
 
 class FreeSpaceTests(SynchronousTestCase):
-    def waiting(self, missing, others=(), debt=NO_DEBT, stuck=0, quorum=MAJORITY):
+    def waiting(self, missing, others=(), debt=NO_DEBT, stuck=0, quorum=MAJORITY, drafts=0):
         """The names that still wait, where the first disk is so many chunks below the mark of the trash.
 
         :param others: the views of further disks, which are empty.
         :param stuck: how many of the chunks without redundancy have no place.
+        :param drafts: how many drafts of a file ``x`` come to the trash after those files.
         """
         bench = Bench()
         bench.nodes(3)
@@ -42,6 +43,14 @@ class FreeSpaceTests(SynchronousTestCase):
             bench.store_file(name)
             bench.do(DeleteFile(bench.operation(), name, None))
             bench.time_ms += 1
+        if drafts:
+            bench.upgrade()
+            for _ in range(drafts + 1):
+                shape = "x", None, CHUNK, 3, 2, 7, ((1, 2, 3),), ANYTHING
+                spec = FileSpec(draft=Draft(StoreReason.SYNCED, True))
+                granted = bench.do(commands.CreateUpload(bench.operation(), *shape, spec=spec))
+                bench.write(granted, granted.placements[0])
+                bench.finish(granted.file_id, granted.epoch, 1)
         store = bench.machine.store
         database = SimpleNamespace(
             read_stale=lambda query, *arguments: succeed(query(store, *arguments)),
@@ -121,3 +130,7 @@ class FreeSpaceTests(SynchronousTestCase):
         """A full disk takes the oldest deleted files along, in three copies each, and leaves the others."""
         left = [self.waiting(missing) for missing in (0, 1, 3, 4, 5)]
         self.assertEqual(left, ["abcde", "bcde", "bcde", "cde", "cde"])
+
+    def test_drafts_go_first(self):
+        """Drafts give way before any deleted file, although they are younger."""
+        self.assertEqual([self.waiting(missing, drafts=1) for missing in (0, 1, 4)], ["abcdex", "abcde", "bcde"])

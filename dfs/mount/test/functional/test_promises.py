@@ -11,6 +11,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from random import Random
 from threading import Barrier
 
 from dfs.mount import fusermount
@@ -228,11 +229,59 @@ signal.sigwait([signal.SIGUSR1]); open({str(path)!r}).close(); print(flush=True)
 
 class DurabilityTests(PromiseCase):
     def test_durability(self):
-        """Synced writes outlive the mount, a stopped mount stores its files, and an outage traps no program."""
+        """Synced writes outlive a crash, open files are stored unasked, and an outage traps no program."""
         self.witness = self.mount("witness")
-        for step in (self.killed, self.terminated, self.outage):
+        unsynced = self.opened(self.mount("quiet") / "unsynced.log")
+        unsynced.write(b"line\n")
+        for step in (self.killed, self.killed_while_syncing, self.terminated):
+            step()
+        self.until(lambda: "unsynced.log" in os.listdir(self.witness), "the store that nobody asked for")
+        self.assertEqual((self.witness / "unsynced.log").read_bytes(), b"line\n")
+        for step in (self.power_cut_while_syncing, self.outage):
             step()
         self.log()
+
+    def while_syncing(self, name, fault, repair=lambda: None):
+        """Let a fault hit a program that changes scattered pages and syncs, again and again."""
+        folder, pid = self.mount_process(name)
+        random = Random(1)
+        content = bytearray(random.randbytes(1 << 20))
+        (folder / name).write_bytes(content)
+        file = self.opened(folder / name, "r+b")
+        synced = [bytes(content)]
+        had = []  # since the last fsync
+
+        def work():
+            with contextlib.suppress(OSError):
+                while True:
+                    for offset in random.sample(range(len(content)), 3):
+                        content[offset : offset + 4096] = page = random.randbytes(4096)
+                        had.append(bytes(content))
+                        os.pwrite(file.fileno(), page, offset)
+                    os.fsync(file)
+                    synced.append(had.pop())
+                    had.clear()
+
+        with ThreadPoolExecutor(1) as pool:
+            working = pool.submit(work)
+            try:
+                self.until(lambda: len(synced) > 10 or working.done(), "ten drafts")
+                fault()
+            finally:
+                os.kill(pid, signal.SIGKILL)
+        working.result()
+        repair()
+        self.assertGreater(len(synced), 10)
+        self.assertTrue((self.witness / name).read_bytes() in (synced[-1], *had))
+
+    def killed_while_syncing(self):
+        self.while_syncing("killed", lambda: None)
+
+    def power_cut_while_syncing(self):
+        def boot():
+            self.machine = self.power_on(self.machine)
+
+        self.while_syncing("cut", lambda: self.power_off(self.machine), boot)
 
     def killed(self):
         folder, pid = self.mount_process("a")
