@@ -972,10 +972,10 @@ def _better_scheme(facts: Facts) -> list[Advice]:
     working = [disk for disk in facts.layout.disks if disk.is_working]
     if sum(machines) > len(working):  # a silent disk may have been replaced, and then counts twice
         return []
-    if fitting(better, working) < facts.bytes * (1 - present.overhead / better.overhead):
+    if fitting(better, working) < facts.stored * (1 - present.overhead / better.overhead):
         return []
     sizes = machine_sizes(facts.layout)
-    is_too_small = any(sizes[host] < 2 * facts.bytes for host in small_machines(facts.layout))
+    is_too_small = any(sizes[host] < 2 * facts.stored for host in small_machines(facts.layout))
     if better.overhead > present.overhead and is_too_small:  # a copy of each file would soon fill it
         return []
 

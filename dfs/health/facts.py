@@ -59,6 +59,11 @@ class Facts:
     replication: int | None = None
 
     @property
+    def stored(self) -> int:
+        """The bytes that the disks hold, without redundancy.  Without an answer: the sizes of the present files."""
+        return self.bytes if self.space is None else self.space.stored
+
+    @property
     def lacks_backup(self) -> bool:
         """Whether some files have no backup, and no mirror is making one.  Without files or an answer: whether no
         mirror has finished.

@@ -6,12 +6,17 @@ import shlex
 from collections.abc import Sequence
 
 from dfs.protocol.messages.nodes import RepairObstacle
-from dfs.protocol.messages.space import TrashCause, TrashState
+from dfs.protocol.messages.space import TrashCause, TrashedName, TrashState
 from dfs.protocol.redundancy import Scheme
+from dfs.runtime.units import format_size
 
 MINUTE = 60
 HOUR = 3600
 DAY = 86400
+
+MIN_LARGE_TRASH = 16 << 20  # from here on a trash is mentioned, if it is a tenth of the files
+ALWAYS_LARGE_TRASH = 10 << 30
+MAX_NAMED_IN_TRASH = 3
 NUMBERS = {1: "one", 2: "two", 3: "three", 4: "four"}
 FIRST_WORDS = frozenset(("the", "no", "nobody", "nothing", "large", "too", "events", "requests", "uploads"))
 _FIGURE = re.compile(r"(?<![\w./:-])\d[\d,]*(\.\d+)?(?![\w:-]|\.\d)( (([KMGTP]i)?B|s|min|h|d)\b)?|s\b")
@@ -87,6 +92,18 @@ def repair_need(obstacle: RepairObstacle, noun: str = "disk") -> str:
     """Name what a blocked repair waits for, such as "another disk" or "free space"."""
     needs = {RepairObstacle.TOO_FEW_DISKS: f"another {noun}", RepairObstacle.NO_FREE_SPACE: "free space"}
     return needs.get(obstacle, f"a {noun} that can take the data")
+
+
+def large_trash(trash: int, files: int, largest: Sequence[TrashedName]) -> str:
+    """The size of a trash and the names that add most to it, or "" if it is too small to mention.
+
+    :param trash, files: the stored bytes of the trash, and of the present files beside it.
+    """
+    if trash < max(MIN_LARGE_TRASH, min(ALWAYS_LARGE_TRASH, files // 10)):
+        return ""
+    named = [f"{each.name} ({format_size(each.bytes)})" for each in largest if each.bytes >= trash // 20]
+    most = f", above all of {listed(named[:MAX_NAMED_IN_TRASH])}" if named else ""
+    return f"{format_size(trash)} of deleted files and former states{most}"
 
 
 def trash_warning(trash: TrashState) -> str:

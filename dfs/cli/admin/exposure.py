@@ -46,7 +46,7 @@ async def _past(runtime: Runtime, address: str, login: Login | None) -> list[dic
     token = b""
     while True:
         page = await ask(runtime, address, ListUsage("", token), UsagePage, login)
-        sizes |= {each.folder: each.past.version_bytes + each.past.held_bytes for each in page.folders if each.past}
+        sizes |= {each.folder: each.past.version_space + each.past.held_bytes for each in page.folders if each.past}
         if not (token := page.token):
             return [{"folder": name, "bytes": sizes[name]} for name in sorted(sizes, key=lambda name: -sizes[name])]
 

@@ -25,7 +25,7 @@ from dfs.health.assessment import assess, unreachable
 from dfs.health.capacity import room_sentences
 from dfs.health.facts import are_awaited
 from dfs.health.layout import Disk, Layout, Starter
-from dfs.health.words import joined, repair_need, rounded
+from dfs.health.words import joined, large_trash, repair_need, rounded
 from dfs.protocol.messages import ALL_BUCKETS, RepairObstacle, ServeOutage
 from dfs.protocol.reported_target import is_outside_dfs
 from dfs.runtime.interfaces import Runtime
@@ -383,6 +383,8 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), 
         lines += stats_lines(health)
 
     lines += ["", _files_line(health)]
+    if (space := health.space) and (line := large_trash(space.trash, space.files, space.largest_in_trash)):
+        lines += _labelled("trash", [line])
     if line := stored(health, document):
         lines += _labelled("stored", [line, *filter(None, [room_sentences(health.room) if health.room else ""])])
     lines.append(f"repair  {repair(document)}")
@@ -431,6 +433,7 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
         "survives": health.survives and asdict(health.survives) | {"counted_ago": health.counted_ago},
         "room": capacity and _room_document(capacity),
         "space": health.space and {holder: getattr(health.space, holder) for holder in HOLDERS},
+        "largest_in_trash": health.space and [asdict(each) for each in health.space.largest_in_trash],
         "metadata_backup": health.backups and backup_document(health.backups),
         "no_backup": health.unprotected and unprotected_document(health.unprotected),
         "disks": disks_document(health),

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import suppress
 
-from attrs import asdict, astuple
+from attrs import asdict, astuple, evolve
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
@@ -21,6 +21,7 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest, FileExists, FileNotFound
 from dfs.client.expiry import describe_filter, older_than, parse_tag, with_expiry, with_ids, without_expiry
 from dfs.client.folders import Folder, under
+from dfs.health.words import large_trash
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Usage
 from dfs.protocol.messages.folders import PastUsage, top_folder
@@ -75,16 +76,44 @@ async def disk_usage(client: Client, options: argparse.Namespace) -> int:
         usages = await _listed_usage(client, folder)
 
     pasts = [each.past for each in usages if each.past]
+    trashed = 0
     if folder and folder == top_folder(folder):
-        pasts = [past for past in [(await client.folders.info(folder)).past] if past.versions or past.held]
-    if folder and not usages and not pasts:
+        whole = (await client.folders.info(folder)).past
+        pasts = [whole] if whole.versions or whole.held else []
+        trashed = whole.trashed_bytes
+    trash = "" if options.json else await _large_trash(client, folder, trashed, sum(each.space for each in usages))
+    if folder and not usages and not pasts and not trash:
         raise nothing_below(folder)
 
-    past = PastUsage(*map(sum, zip(*map(astuple, pasts), strict=True))) if pasts else None
+    past = PastUsage(*map(sum, zip(*map(astuple, map(_spelled_out, pasts)), strict=True))) if pasts else None
     total = Usage(folder, sum(each.files for each in usages), sum(each.bytes for each in usages), None, past)
     shown = [] if options.summarize else [each for each in usages if each.folder != folder]
     _show_usage([*shown, total], options.json)
+    if trash:
+        print(printable(f"the trash has {trash}"))
     return 0
+
+
+def _spelled_out(past: PastUsage) -> PastUsage:
+    return evolve(past, stored_version_bytes=past.version_space)
+
+
+def past_document(past: PastUsage) -> dict[str, int]:
+    """The field ``past`` of ``--json``."""
+    return asdict(_spelled_out(past))
+
+
+async def _large_trash(client: Client, folder: str, trashed: int, files: int) -> str:
+    """Describe the trash of a bucket, which holds ``trashed`` bytes, or for an admin that of the cluster.  "" if it is
+    small beside the ``files``.
+    """
+    if folder and not large_trash(trashed, files, ()):
+        return ""
+    if not folder and client.login and not (await principal_of(client.users)).admin:
+        return ""
+    space = await client.monitor.space()
+    largest = [each for each in space.largest_in_trash if each.name.startswith(folder)]
+    return large_trash(trashed if folder else space.trash, files, largest)
 
 
 async def _kept_usage(client: Client, folder: str) -> list[Usage] | None:
@@ -123,9 +152,10 @@ def _show_usage(usages: list[Usage], as_json: bool) -> None:
     rows: list[tuple[str, ...]] = [("size", "names", "quota", *["past"] * has_past, "folder")]
     for each in usages:
         if as_json:
-            print_json(asdict(each))
+            counts = {"folder": each.folder, "files": each.files, "bytes": each.bytes, "quota": each.quota}
+            print_json(counts | {"past": each.past and past_document(each.past)})
         limit = "-" if each.quota is None else format_size(each.quota)
-        past = format_size(each.past.version_bytes + each.past.held_bytes) if each.past else "-"
+        past = format_size(each.past.version_space + each.past.held_bytes) if each.past else "-"
         rows.append(
             (format_size(each.bytes), str(each.files), limit, *[past] * has_past, printable(each.folder or "/"))
         )

@@ -2,12 +2,11 @@
 
 import argparse
 
-from attrs import asdict
-
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.confirm import confirm, confirm_sentences, yes_flag
 from dfs.cli.errors import UsageError
+from dfs.cli.files.folders import past_document
 from dfs.cli.files.past import TIMES
 from dfs.cli.history import shared
 from dfs.cli.history.locks import locking_document, locking_text
@@ -59,7 +58,7 @@ async def _show(client: Client, options: argparse.Namespace, info: FolderInfo) -
     held: list[tuple[str, ...]] = [
         ("trash", f"{count(past.trashed, 'file')} (with former names of files), {format_size(past.trashed_bytes)}"),
         ("held", f"{count(past.held, 'file')}, {format_size(past.held_bytes)}, by the retention and the snapshots"),
-        ("versions", f"{past.versions} older ones and delete markers, {format_size(past.version_bytes)}"),
+        ("versions", f"{past.versions} older ones and delete markers, {format_size(past.version_space)}"),
     ]
     sees_all = (await principal_of(client.users)).may(Right.LIST, folder)
     rows += held if sees_all else [("held", "shown only to those who may list the whole folder")]
@@ -75,7 +74,7 @@ async def _show(client: Client, options: argparse.Namespace, info: FolderInfo) -
         versioning=settings.versioning.name.lower(),
         locking=locking_document(settings.locking),
         feed=settings.history.feed,
-        past=asdict(past) if sees_all else None,
+        past=past_document(past) if sees_all else None,
     )
 
 
@@ -133,7 +132,7 @@ async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) ->
     for each in locked:
         reason = f"it belongs to the mirror {each.mirror}" if each.mirror else lock_text(each.lock)
         lines.append(f"  the snapshot {printable(each.label)} stays: {reason}")
-    if size := (await client.folders.info(options.folder)).past.version_bytes:
+    if size := (await client.folders.info(options.folder)).past.version_space:
         reason = "they are locked, or newer" if options.versions else "--versions erases them too"
         lines.append(f"  {format_size(size)} of older S3 versions stay: {reason}")
     labels = [each.label for each in locked]

@@ -6,13 +6,16 @@ from types import SimpleNamespace
 from attrs import evolve
 from twisted.internet.defer import fail
 
+from dfs.cli.admin import status
 from dfs.cli.test import test_history
+from dfs.client.admin.status import look
 from dfs.client.errors import ClusterFull, FileTooLarge
 from dfs.client.many_files.many import Pair
 from dfs.client.past.versions import Versions
 from dfs.client.upload import begin
 from dfs.client.upload.sources import FileBody
 from dfs.disk.watermarks import MIB, watermarks_of
+from dfs.health import words
 from dfs.metaserver.requests import space_use
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import CheckRoom, Done, Fork, MirrorReport, MirrorStep, Remedy
@@ -55,6 +58,27 @@ class SpaceTests(test_history.HistoryCase):
         self.assertEqual(self.dfs("trash empty /q --yes"), "removed 1 file from the trash, 1 B\n")
         self.follow(Remedy.EMPTY_TRASH, 1001)
         self.dfs("trash restore p/a", 3)
+
+    def test_large_trash(self):
+        """It counts shared bytes once.  `dfs du` and status show it, and name its largest source to an admin."""
+        self.patch(words, "MIN_LARGE_TRASH", MIB)
+        self.put("p/image", b"x" * 2 * MIB)
+        for line in ("cp p/image p/copy", "rm p/copy"):
+            self.dfs(line)
+        self.assertNotIn("trash", self.dfs("du"))
+
+        self.dfs("rm p/image")
+        self.wait(2)
+        told = "2.0 MiB of deleted files and former states, above all of p/image (2.0 MiB)"
+        for line in ("du", "du p"):
+            self.assertIn(told, self.dfs(line))
+        document = self.run_now(
+            look(self.cluster.clients[0].host.runtime, list(self.cluster.peers.values()), self.cluster.login)
+        ).document()
+        self.assertIn(told, status.show(self.run_now(self.fs.monitor.health()), document))
+        self.cluster.login = self.run_now(self.fs.users.add("anna", "q/:all"))
+        self.assertEqual(self.run_now(self.run_now(self.cluster.client().enter()).monitor.space()).largest_in_trash, ())
+        self.assertIn("from the trash, 2.0 MiB", self.dfs("trash empty p --yes"))
 
     def test_trash_in_a_fork(self):
         """The files end, but their bytes stay, and the command says so."""
@@ -210,7 +234,7 @@ class SpaceTests(test_history.HistoryCase):
             node.host.disk.capacity += node.host.disk.used + CHUNK_SIZE - MIB
         self.wait(20)
         error = self.assertRaises(ClusterFull, self.put, "q/more", b"z")
-        self.assertIn("the disks are full (snapshots 2.0 MiB, files ", error.message)
+        self.assertIn("the disks are full (trash 2.0 MiB, files ", error.message)
         self.assertIn("`dfs history drop p/ --before now` frees up to 2.0 MiB", error.hint)
         ended = []
         pairs = [Pair(self.cluster.clients[0].put_local(b"z"), f"q/{number}") for number in range(5)]

@@ -74,8 +74,8 @@ class KeptVersion:
 
 @frozen
 class Emptied:
-    """The result of emptying the trash: the ``files`` and ``bytes`` erased.  ``uploads`` counts the unfinished
-    uploads that were given up, with ``upload_bytes``.
+    """The result of emptying the trash: the ``files`` erased, and at most how many stored ``bytes`` that frees.
+    ``uploads`` counts the unfinished uploads that were given up, with ``upload_bytes``.
     """
 
     files: int = 0
@@ -400,7 +400,16 @@ class History:
             ended = await self._context.ask(m.EndIdleUploads(), m.UploadsEnded)
             count += ended.count
             length += ended.bytes
-        return evolve(await self._purge(prefix, lambda each: True), uploads=count, upload_bytes=length)
+
+        stored = await self._trashed_bytes(top_folder(prefix))
+        purged = await self._purge(prefix, lambda each: True)
+        return Emptied(purged.files, min(purged.bytes, stored), count, length)
+
+    async def _trashed_bytes(self, folder: str) -> int:
+        """The stored bytes that only the trash of a top folder holds, or for "" the whole trash."""
+        if folder:
+            return (await self._context.ask(m.GetFolder(folder), m.FolderInfo)).past.trashed_bytes
+        return (await self._context.ask(m.GetSpace(), m.SpaceUse)).trash
 
     async def _purge(self, prefix: str, is_chosen: Callable[[m.TrashedFile], bool]) -> Emptied:
         """Erase the chosen files with this prefix that are in the trash now."""

@@ -105,9 +105,9 @@ def _filter(call: Call) -> ExpiryFilter | None:
 
 
 def usage_document(usage: Usage) -> Document:
-    """A bucket's usage.  ``counted`` is what counts against its quota."""
+    """A bucket's usage.  ``counted`` is what counts against its quota, and ``space`` what its files store."""
     counted = quota_bytes(usage.bytes, usage.past)
-    return {"files": usage.files, "bytes": usage.bytes, "quota": usage.quota, "counted": counted}
+    return {"files": usage.files, "bytes": usage.bytes, "space": usage.space, "quota": usage.quota, "counted": counted}
 
 
 async def _backup(call: Call, folder: str) -> Document:

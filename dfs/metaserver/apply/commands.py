@@ -730,6 +730,11 @@ class CountNames:
 
 
 @record
+class CountStored:
+    """Run the next step of counting stored bytes: of long extent lists, or of the files of an older release."""
+
+
+@record
 class CopyFiles:
     """Run the next step of the migration that copies the records of files into the rows of their names."""
 

@@ -7,10 +7,12 @@ from dfs.metaserver.apply.commands import (
     ContinueRename,
     CopyFiles,
     CountNames,
+    CountStored,
     TendHistory,
 )
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import folders
+from dfs.metaserver.tables import folders, stored_bytes
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages import Done
 
 
@@ -20,6 +22,20 @@ async def count_names(leader: Leader) -> bool:
     if await database.read_stale(folders.is_counted):
         return False
     await database.propose(CountNames(), Changed)
+    return True
+
+
+async def count_stored(leader: Leader) -> bool:
+    """Count the stored bytes that their own log entries have left: those of long extent lists, and of older releases.
+    After each step the job rests as long as the step took.
+    """
+    services = leader.services
+    head = await leader.head.read_stale()
+    if head is None or (stored_bytes.is_counted(head) and not head.unsettled) or not leader.feature_level.has(LEVEL_11):
+        return False
+    begun = services.seconds()
+    await services.database.propose(CountStored(), Changed)
+    await deferLater(services.runtime.reactor, services.seconds() - begun)
     return True
 
 

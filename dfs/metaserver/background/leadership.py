@@ -102,6 +102,7 @@ JOBS: dict[PeriodicJob, JobSpec] = {
     PeriodicJob.RESERVED_IDS: JobSpec(5.0, housekeeping.close_ranges),
     PeriodicJob.DELETED_FILES: JobSpec(1.0, housekeeping.purge_trash),
     PeriodicJob.USAGE: JobSpec(10.0, folders.count_names),
+    PeriodicJob.STORED_BYTES: JobSpec(1.0, folders.count_stored),
     PeriodicJob.NAME_ROWS: JobSpec(10.0, folders.copy_files),
     PeriodicJob.FOLDER_RENAMES: JobSpec(10.0, folders.continue_renames),
     PeriodicJob.EXPIRED_FILES: JobSpec(10.0, expiry.expire_files),

@@ -1,23 +1,26 @@
-"""Empties the trash early when the disks run short of space: as many deleted files as it takes, the oldest first.
+"""Empties the trash early when the disks run short of space: drafts, and then as many deleted files as it takes.
 
 It yields last.  Space that is on its way back anyway, from the quarantine or from files that ended, comes first.  And
 one short disk among many with free space costs no deleted file, because uploads do not need that disk.  Nor does a
 disk that the whole trash could not help, or one that the present files alone would fill, as long as they all have some
 redundancy.  An upload of unknown size costs only its own top folder's trash (dfs.metaserver.leader.trash.OpenEnded).
+What the files free is worked out before any of them ends (dfs.metaserver.leader.purge_plan).
 """
 
-from collections.abc import AsyncIterator
+from itertools import batched
 from typing import NamedTuple
 
 from twisted.logger import Logger
 
 from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.space import Margins, Need
-from dfs.metaserver.tables import queries, space
-from dfs.metaserver.tables.records import FileRecord
+from dfs.metaserver.leader.periodic_job import PeriodicJob
+from dfs.metaserver.leader.purge_plan import PurgePlan
+from dfs.metaserver.leader.space import SETTLE_SECONDS, Margins, Need
+from dfs.metaserver.tables import space, stored_bytes
+from dfs.metaserver.tables.records import Head
 from dfs.protocol.messages import TrashCause
-from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.rest import rest_after
 
 _log = Logger()
 
@@ -36,6 +39,21 @@ class Shortage(NamedTuple):
     is_urgent: bool
 
 
+class _Demand(NamedTuple):
+    """What writers and repairs ask of the trash of one top folder, or with ``folder`` None of all."""
+
+    leader: Leader
+    need: Need
+    copies: int
+    uploads: trash.OpenEnded
+    folder: str | None
+
+    def shortage(self, freeable: int) -> Shortage:
+        """What must end, if the whole trash frees so many bytes."""
+        margins = trash.margins_with(self.leader, freeable).without(self.uploads.foreign_to(self.folder))
+        return _shortage(self.leader, margins, self.need, self.copies, self.uploads.idle)
+
+
 async def round(leader: Leader) -> bool:
     """Work out how much space is missing, and purge that much of the trash unless other space is about to return."""
     returning = leader.returning
@@ -44,17 +62,41 @@ async def round(leader: Leader) -> bool:
         returning.expect(now)
 
     head = await leader.head.read_stale()
-    services = leader.services
-    margins = Margins(services.roster, leader.views(), head)
-    need = returning.needed(now)
-    if head is None or not head.waiting + head.stand_ins or not (margins.is_any_short or need.disks):
+    if head is None:
+        return False
+    is_planned = now < returning.planned_until
+    freeable = trash.freeable(leader, head) if is_planned else trash.counted(head)
+    demand = await _demand(leader, head, trash.margins_with(leader, freeable))
+    if demand is None:
         returning.trash_waits_since = None
+        if not is_planned:
+            returning.unfreeable = 0
         return False
 
-    copies = (await services.database.read_stale(space.scheme_for, "")).written_copies
-    if not _shortage(leader, margins, need, copies).missing:
-        returning.trash_waits_since = None
+    # Space that is on its way back comes first, for a limited time.
+    await leader.run(PeriodicJob.MULTIPART_UPLOADS)  # the parts of a completed one still hold their content
+    if await leader.ended_lists.read_stale():
+        returning.expect(now)
+    since = returning.trash_waits_since or now
+    returning.trash_waits_since = since
+    timeout = FULL_WAIT_TIMEOUT if demand.shortage(freeable).is_urgent else TIGHT_WAIT_TIMEOUT
+    if returning.is_expected(now) and now - since < timeout:
         return False
+    await _end_early(leader, await _files_to_end(leader, head, demand))
+    return False
+
+
+async def _demand(leader: Leader, head: Head, margins: Margins) -> _Demand | None:
+    """What the disks ask of the trash.  None if they lack nothing, or if the trash cannot help."""
+    returning = leader.returning
+    now = leader.services.seconds()
+    need = returning.needed(now)
+    if not head.waiting + head.stand_ins or not (margins.is_any_short or need.disks):
+        return None
+
+    copies = (await leader.services.database.read_stale(space.scheme_for, "")).written_copies
+    if not _shortage(leader, margins, need, copies).missing:
+        return None
 
     uploads = await trash.OpenEnded.count(leader)
     if uploads.active.total() + uploads.idle < returning.open_ended:  # one may have been given up just now
@@ -62,21 +104,10 @@ async def round(leader: Leader) -> bool:
     returning.open_ended = uploads.active.total() + uploads.idle
 
     for folder in (None, *await uploads.folders_with_trash(leader)):
-        shortage = _shortage(leader, margins.without(uploads.foreign_to(folder)), need, copies, uploads.idle)
-        if shortage.missing:
-            break
-    else:
-        returning.trash_waits_since = None
-        return False
-
-    # Space that is on its way back comes first, for a limited time.
-    since = returning.trash_waits_since or now
-    returning.trash_waits_since = since
-    timeout = FULL_WAIT_TIMEOUT if shortage.is_urgent else TIGHT_WAIT_TIMEOUT
-    if returning.is_expected(now) and now - since < timeout:
-        return False
-    await _end_early(leader, shortage.missing, folder)
-    return False
+        demand = _Demand(leader, need, copies, uploads, folder)
+        if demand.shortage(margins.trash).missing:
+            return demand
+    return None
 
 
 def _shortage(leader: Leader, margins: Margins, need: Need, copies: int, idle: int = 0) -> Shortage:
@@ -95,37 +126,35 @@ def _shortage(leader: Leader, margins: Margins, need: Need, copies: int, idle: i
     return Shortage(missing, bool(urgent) or not margins.has_free_space(disks))
 
 
-async def _end_early(leader: Leader, missing: int, folder: str | None) -> None:
-    """Purge drafts, and then the oldest deleted files, until about ``missing`` bytes are freed.
-
-    :param folder: the top folder whose files may end.  None is all.
+async def _files_to_end(leader: Leader, head: Head, demand: _Demand) -> list[int]:
+    """Choose the first files of the trash that free what is missing.  The count of the trash is only an upper bound, so
+    the plan goes on until what it has found is reason enough, or until it knows what the whole trash frees.
     """
+    services = leader.services
+    began = services.seconds()
+    plan = PurgePlan(demand.folder)
+    missing = 0
+    while leader.active and not (plan.is_whole or plan.is_full or 0 < missing <= plan.on_disks):
+        await services.database.read_stale(plan.extend)
+        missing = demand.shortage(plan.freed).missing
+
+    if plan.is_whole and demand.folder is None:
+        now = services.seconds()
+        leader.returning.unfreeable = max(0, trash.counted(head) - plan.freed)
+        leader.returning.planned_until = now + max(SETTLE_SECONDS, rest_after(now - began))
+    elif plan.is_full and stored_bytes.is_counted(head):
+        missing = demand.shortage(trash.counted(head)).missing
+    return plan.files_for(missing)
+
+
+async def _end_early(leader: Leader, files: list[int]) -> None:
+    """Purge these files from the trash."""
     count = 0
-    async for page in _pages(leader):
-        ended: list[int] = []
-        for file_id, file in page:
-            if missing > 0 and folder in (None, top_folder(file.name)):
-                ended.append(file_id)
-                missing -= 0 if file.past.is_stand_in else file.size * file.replication
+    for ended in batched(files, MAX_ENDED, strict=False):
         if not leader.active:
             break
-        if not ended:
-            continue
-
-        count += await trash.end_early(leader, tuple(ended), TrashCause.DISKS)
-        now = leader.services.seconds()
+        count += await trash.end_early(leader, ended, TrashCause.DISKS)
         leader.returning.trash_waits_since = None
-        leader.returning.expect(now)
-        if missing <= 0:
-            break
+        leader.returning.expect(leader.services.seconds())
     if count:
         _log.warn("the disks are nearly full, so the trash ends early; deleted files ended: {count}", count=count)
-
-
-async def _pages(leader: Leader) -> AsyncIterator[list[tuple[int, FileRecord]]]:
-    """The trash in the order in which it gives way."""
-    for query in (queries.drafts_in_trash, queries.next_in_trash):
-        after = (0, 0)
-        while page := await leader.services.database.read_stale(query, MAX_ENDED, after):
-            yield page
-            after = page[-1][1].ends_ms, page[-1][0]

@@ -17,6 +17,7 @@
     space.py          how much space the disks lack, and whether some is on its way back
     unfinished.py     the unfinished uploads, and the space that they hold
     trash.py          why the trash is purged early, and what the owner sees of it
+    purge_plan.py     which files of the trash would free how much
     mirror_machines.py  which machine runs each mirror, and each test of a target
     activity.py       what healing did, for the log of events
     read_only.py      what differs under `dfs serve --read-only`

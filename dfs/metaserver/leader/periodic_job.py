@@ -29,6 +29,7 @@ class PeriodicJob(enum.StrEnum):
     RESERVED_IDS = "reserved ids"
     DELETED_FILES = "deleted files"
     USAGE = "usage"
+    STORED_BYTES = "stored bytes"
     NAME_ROWS = "rows of names"
     FOLDER_RENAMES = "folder renames"
     EXPIRED_FILES = "expired files"

@@ -14,7 +14,6 @@ from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.healing.debt import Debt
 from dfs.metaserver.placement.capacity import shortfall
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.tables.records import Head
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
@@ -49,12 +48,14 @@ class Margins:
 
     A disk is left out if its share of the whole trash would not be enough for it.  That share is an estimate: the trash
     is taken to have three copies, spread by the sizes of the disks.  No disk has two copies of a file.
+
+    :param trash: the stored bytes that the end of the whole trash would free, each once.
     """
 
-    def __init__(self, roster: Roster, views: Iterable[NodeView], head: Head | None) -> None:
+    def __init__(self, roster: Roster, views: Iterable[NodeView], trash: int = 0) -> None:
         alive = (roster.entry(view.number) for view in views if view.state is NodeState.ALIVE)
         entries = [entry for entry in alive if entry and entry.total]
-        self._trash = trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting
+        self.trash = trash
         total = sum(entry.total for entry in entries)
 
         def share(size: int) -> int:
@@ -83,7 +84,7 @@ class Margins:
         deleted file gives a short disk one copy at most, or takes one from the debt.
         """
         short = (disk for disk in self._disks if disk.free < disk.watermarks.trash)
-        room = sum(max(0, disk.free + self._trash - disk.watermarks.healing) for disk in short)
+        room = sum(max(0, disk.free + self.trash - disk.watermarks.healing) for disk in short)
         return bool(debt.single) or (not debt.scanning and debt.bytes <= room)
 
     def for_writer(self, need: Need) -> int:
@@ -132,10 +133,14 @@ class ReturningSpace:
 
     :ivar trash_waits_since: since when the trash waits for other space to come back first.
     :ivar open_ended: the bytes that uploads of unknown size held when the disks were last short of space.
+    :ivar unfreeable: the bytes of the trash that its end would not free, as the last plan of a purge has found.  That
+        is believed until ``planned_until``.
     """
 
     trash_waits_since: float | None = None
     open_ended: int = 0
+    unfreeable: int = 0
+    planned_until: float = 0.0
     _until: float = 0.0
     _needed: tuple[Need, float] = Need(0), 0.0
 

@@ -16,10 +16,10 @@ from dfs.kv.engines import SEMIDBM
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.space import Margins, Need
+from dfs.metaserver.leader.space import PADDING, Margins, Need
 from dfs.metaserver.leader.unfinished import unfinished
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.tables import queries, space
+from dfs.metaserver.tables import queries, space, stored_bytes
 from dfs.metaserver.tables.records import Head
 from dfs.protocol.messages.space import SPARED_MS, TrashCause, TrashState
 from dfs.protocol.redundancy import DEFAULT_COPIES
@@ -87,9 +87,25 @@ class OpenEnded:
         return [folder for folder in self.active if await read_stale(space.trashed_bytes, folder)]
 
 
+def counted(head: Head) -> int:
+    """About what one copy of the bytes that only the trash holds takes of a disk."""
+    stored = stored_bytes.total(head)
+    return stored.trash + PADDING * stored.trash_contents
+
+
+def freeable(leader: Leader, head: Head | None) -> int:
+    """The most of that which the end of the trash would free, as far as the leader knows."""
+    return 0 if head is None else max(0, counted(head) - leader.returning.unfreeable)
+
+
+def margins_with(leader: Leader, trash: int) -> Margins:
+    """The margins of the disks, if the end of the trash frees so many bytes."""
+    return Margins(leader.services.roster, leader.views(), trash)
+
+
 async def will_yield(leader: Leader, need: Need) -> bool:
     """Whether some of the trash will end for a writer that lacks this much space.  Raises DFSError."""
-    margins = Margins(leader.services.roster, leader.views(), await leader.head.read_stale())
+    margins = margins_with(leader, freeable(leader, await leader.head.read_stale()))
     if not margins.for_writer(need):
         return False
     uploads = await OpenEnded.count(leader)
@@ -156,4 +172,4 @@ async def _lacks_disks(leader: Leader, head: Head) -> bool:
     if not (short := sum(roster.fullness(entry) >= Fullness.YIELDING for entry in alive if entry)):
         return False
     copies = (await leader.services.database.read_stale(space.scheme_for, "")).written_copies
-    return len(alive) - short < disks_to_keep_free(leader, Margins(roster, leader.views(), head), copies)
+    return len(alive) - short < disks_to_keep_free(leader, margins_with(leader, freeable(leader, head)), copies)

@@ -19,7 +19,7 @@ from dfs.metaserver.leader.unfinished import unfinished
 from dfs.metaserver.placement.capacity import max_file_size
 from dfs.metaserver.placement.policy import size_for
 from dfs.metaserver.requests.space_use import SpaceCount
-from dfs.metaserver.tables import queries, space
+from dfs.metaserver.tables import queries, space, stored_bytes
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, ClusterFull, DFSError, FileTooLarge, NoSpace, Unavailable
 from dfs.protocol.limits import MAX_HINT
@@ -122,7 +122,7 @@ async def _is_returning(leader: Leader) -> bool:
 
 async def _trash_length(leader: Leader) -> int:
     head = await leader.head.read_stale()
-    return 0 if head is None else head.waiting_bytes
+    return 0 if head is None else min(stored_bytes.total(head).trash, trash.freeable(leader, head))
 
 
 class _Shortfall(FileTooLarge):
@@ -155,6 +155,8 @@ class SpaceRequests:
         leader = self._leading()
         use = await self._count.of(leader)
         now = leader.services.seconds()
+        if not user.admin:
+            use = evolve(use, largest_in_trash=())
         if use.remedy in FOR_ADMINS and not (user.admin or user.gateway):
             use = evolve(use, remedy=Remedy.ASK_ADMIN, place="")
         return evolve(use, is_returning=leader.returning.is_expected(now))

@@ -20,7 +20,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.placement.replication import staying
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import queries, stored_bytes
 from dfs.metaserver.tables.records import Balancing, DesiredState, EventsAndBalance, Head, Standing
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_PAGE, MAX_PAUSED
@@ -244,7 +244,7 @@ class NodeRequests:
                 found.append(f"{entry.record.name} is in maintenance for {seconds} s more, so nothing is copied for it")
             waits += state is not NodeState.DEAD and not leader.inventories.may_delete(number)
         if head is not None and head.waiting:
-            size = format_size(head.waiting_bytes)
+            size = format_size(stored_bytes.total(head).trash)
             files = f"{head.waiting} deleted file{'s' * (head.waiting != 1)}"
             found.append(f"{files} with {size} can be restored with `dfs trash`")
         if deleted := leader.garbage.busy():

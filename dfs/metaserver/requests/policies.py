@@ -83,8 +83,8 @@ class PolicyRequests:
                 raise does_not_fit(policy.scheme, excess)
 
     async def _stored(self, leader: Leader, folder: str) -> tuple[Scheme, int]:
-        """The present scheme of a folder, and about how many bytes are stored under its policy.  The sizes of files
-        count shared bytes several times, so what the disks hold is a second bound.
+        """The present scheme of a folder, and about how many bytes are stored under its policy.  What the disks hold
+        is a second bound, because runs of zeros take no space there.
         """
         policy = (await self._database.read_stale(conversions.policy_of, folder)).policy
         scheme = policy.scheme if policy else Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines(leader)))))
@@ -99,7 +99,7 @@ class PolicyRequests:
         folder: str | None = ""
         while folder is not None:
             pasts, folder = await self._database.read_stale(space.folder_pasts, folder, leader.now_ms())
-            trash += sum(past.usage.trashed_bytes for past in pasts if past.folder not in others and past.frees_trash)
+            trash += sum(past.stored.trash for past in pasts if past.folder not in others and past.frees_trash)
         return max(0, size - (await self._database.read_stale(conversions.size_of, "", others) - trash))
 
     async def coding(self, request: m.GetCoding) -> m.Coding:

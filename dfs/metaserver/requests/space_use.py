@@ -8,7 +8,7 @@ from dfs.disk.watermarks import Fullness
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import PADDING, Margins
 from dfs.metaserver.leader.unfinished import unfinished
-from dfs.metaserver.tables import space
+from dfs.metaserver.tables import space, stored_bytes
 from dfs.protocol.messages.space import MAX_FILLED, FilledDisk, Remedy, SpaceUse
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
@@ -49,7 +49,8 @@ async def _count(leader: Leader) -> SpaceUse:
         return SpaceUse()
 
     versions = snapshots = uploads = idle = 0
-    trash = head.waiting_bytes  # of it, what nothing else would go on holding
+    stored = stored_bytes.total(head)
+    trash = stored.trash  # of it, what nothing else would go on holding
     drop = locked_drop = 0, Remedy.DROP_HISTORY, ""
     of_mirror = Counter[str]()  # by a mirror's name, what only it keeps
     maybe_of_mirror = Counter[str]()  # that, and what other history may keep too
@@ -57,9 +58,9 @@ async def _count(leader: Leader) -> SpaceUse:
     while folder is not None:
         pasts, folder = await leader.services.database.read_stale(space.folder_pasts, folder, leader.now_ms())
         for past in pasts:
-            versions += past.usage.version_bytes
-            snapshots += past.usage.held_bytes
-            trash -= 0 if past.frees_trash else past.usage.trashed_bytes
+            versions += past.stored.versions
+            snapshots += past.stored.history
+            trash -= 0 if past.frees_trash else past.stored.trash
             of_mirror.update(_kept_by_mirrors(past) if len(past.mirrors) == 1 and not past.has_history else {})
             maybe_of_mirror.update(_kept_by_mirrors(past))
             drop = max(drop, _drop(past), key=lambda each: each[0])
@@ -69,8 +70,9 @@ async def _count(leader: Leader) -> SpaceUse:
         if each.is_idle:
             idle += each.bytes
 
-    use = SpaceUse(head.file_bytes, head.waiting_bytes, versions, snapshots, uploads)
-    least = (use.files + use.trash + versions + snapshots + uploads) // MIN_GAIN_DIVISOR
+    largest = await leader.services.database.read_stale(stored_bytes.largest_in_trash)
+    use = SpaceUse(stored.names, stored.trash, versions, snapshots, uploads, largest_in_trash=largest)
+    least = use.stored // MIN_GAIN_DIVISOR
     # Of steps that free the same, the one that gives up the least comes first.
     steps = (least, Remedy.DELETE_FILES, ""), (trash, Remedy.EMPTY_TRASH, ""), (trash + idle, Remedy.END_UPLOADS, "")
     frees, remedy, place = max((*steps, _removal(of_mirror), drop), key=lambda each: each[0])
@@ -91,10 +93,10 @@ def _kept_by_mirrors(past: space.FolderPast) -> dict[str, int]:
     """By name, the most bytes that each mirror keeps in a folder.  A mirror that works lets go with its next round, so
     it counts only where nothing else can explain the held files.
     """
-    usage = past.usage
+    stored = past.stored
     if _has_stuck_mirror(past):
-        return {each.name: usage.held_bytes + usage.trashed_bytes for each in past.mirrors if each.is_stuck}
-    return {} if past.has_history else {each.name: usage.held_bytes for each in past.mirrors}
+        return {each.name: stored.history + stored.trash for each in past.mirrors if each.is_stuck}
+    return {} if past.has_history else {each.name: stored.history for each in past.mirrors}
 
 
 def _removal(kept: Counter[str]) -> tuple[int, Remedy, str]:
@@ -107,26 +109,22 @@ def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remed
     """The bytes that `dfs history drop` would free in a folder, with the remedy and the folder.  ``with_locked``
     includes what a lock may keep.  What a mirror keeps is never included.
     """
-    usage = past.usage
+    stored = past.stored
     if (past.has_locked_snapshots and not with_locked) or _has_stuck_mirror(past):
         return 0, Remedy.DROP_HISTORY, ""
     if not past.folder and not past.has_history:  # emptying the trash frees as much
         return 0, Remedy.DROP_HISTORY, ""
-    versions = 0 if past.may_lock_versions and not with_locked else usage.version_bytes
+    versions = 0 if past.may_lock_versions and not with_locked else stored.versions
     remedy = Remedy.DROP_VERSIONS if versions else Remedy.DROP_HISTORY
-    held = 0 if past.mirrors and not past.has_history else usage.held_bytes
-    return usage.trashed_bytes + held + versions, remedy, past.folder or "/"
-
-
-def _stored(use: SpaceUse) -> int:
-    return use.files + use.trash + use.versions + use.snapshots + use.uploads
+    held = 0 if past.mirrors and not past.has_history else stored.history
+    return stored.trash + held + versions, remedy, past.folder or "/"
 
 
 def _if_enough(use: SpaceUse, leader: Leader) -> SpaceUse:
     """Withdraw the suggested remedy if uploads would still be refused after it."""
-    margins = Margins(leader.services.roster, leader.views(), None)
+    margins = Margins(leader.services.roster, leader.views())
     quorum = min(leader.write_quorum(DEFAULT_COPIES), len(margins))
-    if margins.could_help(use.frees, _stored(use), quorum):
+    if margins.could_help(use.frees, use.stored, quorum):
         return use
     return evolve(use, remedy=Remedy.DELETE_FILES, place="", frees=0, may_be_locked=False)
 
@@ -162,7 +160,7 @@ def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
         return use
     use = evolve(use, other=other.total())
     held = sum(entry.used for number in roster.numbers() if (entry := roster.entry(number)))
-    if use.other <= use.frees * max(1, held / max(1, _stored(use))):  # ``frees`` does not count copies and parity
+    if use.other <= use.frees * max(1, held / max(1, use.stored)):  # ``frees`` does not count copies and parity
         return use
     filled = tuple(disk for disk, _ in other.most_common(MAX_FILLED))
     return evolve(use, remedy=Remedy.REMOVE_OTHER_FILES, place="", frees=use.other, may_be_locked=False, filled=filled)

@@ -31,6 +31,7 @@
     conversions   reading which chunks differ from the scheme of their folder
     walks         reading where the leader's walks go on, and which files are marked for it
     space         reading what holds the space: the past of folders, unfinished uploads
+    stored_bytes  reading how many bytes the names, the versions, the history and the trash hold
     quoting       names in remembered messages
     survey        all files with their chunks, page by page
     census        all chunks, counted by which losses they survive

@@ -7,13 +7,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from attrs import define, field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import queries, schema, walks
+from dfs.metaserver.tables import queries, schema, stored_bytes, walks
 from dfs.metaserver.tables.policies import Policies, contents, scheme_of
 from dfs.metaserver.tables.queries import Key
-from dfs.metaserver.tables.records import Check, ChunkRecord, FileRecord, FileState, RetiredRecord, UsageRecord
+from dfs.metaserver.tables.records import Check, ChunkRecord, FileRecord, FileState, RetiredRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import FolderPolicy
-from dfs.protocol.messages.folders import PastUsage, top_folder
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import Policy, Scheme, can_be_coded, follows_policy
 from dfs.protocol.values import PIECE
 
@@ -37,16 +37,14 @@ def schemes(store: IKeyValueStore, file_ids: Iterable[int]) -> tuple[Scheme | No
 
 
 def size_of(store: IKeyValueStore, folder: str, others: Iterable[str]) -> int:
-    """The bytes of a top folder's files, including its trash and history.  For "", those of all files outside the
-    folders ``others``.
+    """The stored bytes of a top folder's files, including its trash and history.  For "", those of all files outside
+    the folders ``others``.
     """
     if folder:
-        usage = schema.USAGE.get(store, folder) or UsageRecord()
-        past = usage.past or PastUsage()
-        return usage.bytes + past.version_bytes + past.trashed_bytes + past.held_bytes
+        return stored_bytes.of_folder(store, folder).total
     head = Transaction.for_reading(store).head
     apart = sum(size_of(store, each, ()) for each in others if each)
-    return max(0, head.file_bytes + head.waiting_bytes + head.held_bytes - apart)
+    return max(0, stored_bytes.total(head).total - apart)
 
 
 def policies(store: IKeyValueStore, after: str | None) -> tuple[list[FolderPolicy], str | None]:

@@ -3,7 +3,7 @@
 from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables import queries, schema, stored_bytes
 from dfs.metaserver.tables.records import FileRecord, FolderRecord, UsageRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
@@ -30,7 +30,8 @@ def get_folder(store: IKeyValueStore, folder: str) -> FolderInfo:
     first = next(iter(queries.list_files(store, folder, b"", 1, with_properties=True).files), None)
     marker = first if first and first.name == folder else None
     settings = evolve(record.settings, properties=folder_properties(record, marker))
-    past = (schema.USAGE.get(store, folder) or UsageRecord()).past or PastUsage()
+    counted = (schema.USAGE.get(store, folder) or UsageRecord()).past
+    past = stored_bytes.for_clients(counted, stored_bytes.of_folder(store, folder)) if counted else PastUsage()
     exists = bool(first or past.versions)
     removed = schema.REMOVALS.page(store, MAX_REMOVALS, folder + "\0")
     removals = tuple(FolderRemoval(stamp, bool(row.settings.public.rules(folder))) for stamp, row in removed)
@@ -57,13 +58,18 @@ def list_usage(store: IKeyValueStore, prefix: str, token: bytes) -> UsagePage:
         raise Unavailable("the files that were stored before the upgrade are still being counted", hint="ask later")
     pairs = schema.USAGE.scan(store, PAGE_FOLDERS, prefix, after=token)
     records = [(key[1:].decode(), schema.USAGE.codec.decode(value)) for key, value in pairs]
-    usages = [Usage(folder, each.files, each.bytes, each.quota, _kept(each.past)) for folder, each in records]
+    usages = [_usage(store, folder, each) for folder, each in records]
     folders = tuple(usage for usage in usages if usage.files or usage.quota is not None or usage.past)
     return UsagePage(folders, pairs[-1][0][1:] if len(pairs) == PAGE_FOLDERS else b"")
 
 
-def _kept(past: PastUsage | None) -> PastUsage | None:
-    return past if past and (past.versions or past.held) else None
+def _usage(store: IKeyValueStore, folder: str, usage: UsageRecord) -> Usage:
+    stored = stored_bytes.of_folder(store, folder)
+    past = usage.past
+    kept = stored_bytes.for_clients(past, stored) if past and (past.versions or past.held) else None
+    return Usage(
+        folder, usage.files, usage.bytes, usage.quota, kept, None if stored.names == usage.bytes else stored.names
+    )
 
 
 def running_renames(store: IKeyValueStore) -> list[int]:

@@ -53,6 +53,8 @@ READ_GRACE_MS = 600_000  # the default of DFS_READ_GRACE
 FORMER_MAX_CLOCKS = 1024  # below AGE_LEVEL
 RANGE_IDS = 1024  # ids that a leader reserves at once
 MAX_FOLLOWED = 8  # top folders that are recorded for shared bytes
+MAX_CLAIMING_FOLDERS = 8  # claims on one content or list that are counted apart
+OTHER_FOLDERS = "*"  # stands for the folders of all further claims.  It is no top folder's name.
 MAX_REVOKED = 64  # keys that chunk servers are sent, so that they refuse them
 MAX_ANSWERS = 64  # remembered answers of one session
 
@@ -375,6 +377,88 @@ class ExtentList:
     length: U64
     parts: Annotated[U16, Since(LEVEL_4)] = 0  # of the multipart upload that made it
     recorded: Annotated[U32, Since(LEVEL_4)] = 0  # rows that recipes on chunk servers have
+
+
+class Keeper(enum.IntEnum):
+    """What holds stored bytes.  They count for the first of these that does."""
+
+    NAME = 0
+    VERSION = 1
+    HISTORY = 2  # a window or a snapshot
+    TRASH = 3
+
+
+@record
+class Claim:
+    """Says that a keeper in a top folder holds a content or an extent list."""
+
+    keeper: Keeper
+    folder: Name
+
+
+@record
+class ClaimCount:
+    claim: Claim
+    count: U64
+
+
+@record
+class ClaimsRecord:
+    """The claims of other files and lists on a content or a list, the best first.
+
+    A list passes its best claim to its rows in steps.  The first ``done`` rows have ``claim``, the others below
+    ``passed`` still have ``former``, and the rest have none.
+    """
+
+    counts: Annotated[tuple[ClaimCount, ...], AtMost(MAX_CLAIMING_FOLDERS + len(Keeper))] = ()
+    claim: Claim | None = None
+    done: U32 = 0
+    former: Claim | None = None
+    passed: U32 = 0
+
+    @property
+    def best(self) -> Claim | None:
+        return self.counts[0].claim if self.counts else None
+
+    def passed_by(self, row: int) -> Claim | None:
+        """The claim that a row of the list has passed to its targets."""
+        if row >= self.passed:
+            return None
+        return self.claim if row < self.done else self.former
+
+
+@record
+class StoredBytes:
+    """Stored bytes by their keeper, each once and without redundancy.  ``trash_contents`` counts the contents that make
+    up ``trash``.
+    """
+
+    names: U64 = 0
+    versions: U64 = 0
+    history: U64 = 0
+    trash: U64 = 0
+    trash_contents: U64 = 0
+
+    @classmethod
+    def of(cls, keeper: Keeper, size: int, contents: int) -> StoredBytes:
+        """The sums of so many contents with ``size`` bytes in all."""
+        sizes = [0] * len(Keeper)
+        sizes[keeper] = size
+        names, versions, history, trash = sizes
+        return cls(names, versions, history, trash, contents if keeper is Keeper.TRASH else 0)
+
+    def __add__(self, other: StoredBytes) -> StoredBytes:
+        return StoredBytes(
+            self.names + other.names,
+            self.versions + other.versions,
+            self.history + other.history,
+            self.trash + other.trash,
+            self.trash_contents + other.trash_contents,
+        )
+
+    @property
+    def total(self) -> int:
+        return self.names + self.versions + self.history + self.trash
 
 
 @record
@@ -905,6 +989,9 @@ class Head:
     are the last ones issued.  ``chunks`` counts committed chunks, and ``files`` and ``file_bytes`` count files that
     have a name.  A deleted file stays in the trash for ``keep_ms``; ``waiting`` and ``waiting_bytes`` count those
     there.  A fleeting draft stays for at most ``grace_ms``.
+
+    Those sums are of the sizes that files show, and say nothing about the disks.  ``stored`` does, for the files with
+    ids up to ``counted_to``; see dfs.metaserver.tables.stored_bytes.
     """
 
     cluster_id: Bytes16
@@ -944,6 +1031,9 @@ class Head:
     audit_end: Annotated[U64, Since(LEVEL_8)] = 0  # that of the next one
     audit_gap: Annotated[GapCause, Since(LEVEL_8)] = GapCause.NONE  # since the last row
     grace_ms: Annotated[U64, Since(LEVEL_11)] = READ_GRACE_MS
+    stored: Annotated[StoredBytes, Since(LEVEL_11)] = StoredBytes()
+    counted_to: Annotated[U64, Since(LEVEL_11)] = 0  # NEVER once the files of older releases are counted
+    unsettled: Annotated[U64, Since(LEVEL_11)] = 0  # rows of schema.UNSETTLED
 
     def copied(self) -> Head:
         """A copy of the head.  This runs for every command, so it avoids ``copy``, which takes ten times as long."""

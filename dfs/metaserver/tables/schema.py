@@ -43,6 +43,13 @@ PARTS = Table(b"z", "QI", r.PartRecord)
 """Owner, number: content that something other than a row holds.  A multipart upload holds its parts, a composed file
 its latest recipe (number 0), and a list the recipe that ends with each row.  One counter issues all their ids."""
 
+# ---- stored bytes by their keeper
+CLAIMS = Table(b",", "Q", r.ClaimsRecord)  # file id of a content, or list
+UNSETTLED = Table(b".", "Q", bytes)  # list: some rows lack its best claim
+STORED = Table(b":", "n", r.StoredBytes)  # top folder
+TRASH_BY_NAME = Table(b";", "n", r.NumberRecord)  # name: the bytes stored under it that only the trash holds
+TRASH_BY_SIZE = Table(b"|", "Qn", bytes)  # NEVER minus those bytes, name: so the largest comes first
+
 # ---- top folders
 FOLDERS = Table(b"d", "n", r.FolderRecord)  # top folder
 USAGE = Table(b"q", "n", r.UsageRecord)  # top folder

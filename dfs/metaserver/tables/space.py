@@ -4,10 +4,9 @@ call reads one bounded page.
 
 from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables import clock, schema
-from dfs.metaserver.tables.records import FolderRecord, MultipartRecord, UploadRecord
+from dfs.metaserver.tables import clock, schema, stored_bytes
+from dfs.metaserver.tables.records import FolderRecord, MultipartRecord, StoredBytes, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.history import Snapshot
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import Lock
@@ -36,7 +35,7 @@ class FolderPast:
     """
 
     folder: str
-    usage: PastUsage
+    stored: StoredBytes
     has_history: bool
     has_locked_snapshots: bool
     may_lock_versions: bool
@@ -51,11 +50,11 @@ class FolderPast:
 def folder_pasts(store: IKeyValueStore, start: str, time_ms: int) -> tuple[list[FolderPast], str | None]:
     """A page of the history usage of folders from ``start`` on, and the folder at which the next page begins."""
     rows = schema.USAGE.page(store, PAGE_ROWS + 1, start=(start,))
-    found = [_past(store, folder, usage.past, time_ms) for folder, usage in rows[:PAGE_ROWS] if usage.past is not None]
+    found = [_past(store, folder, time_ms) for folder, usage in rows[:PAGE_ROWS] if usage.past is not None]
     return found, rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None
 
 
-def _past(store: IKeyValueStore, folder: str, usage: PastUsage, time_ms: int) -> FolderPast:
+def _past(store: IKeyValueStore, folder: str, time_ms: int) -> FolderPast:
     record = schema.FOLDERS.get(store, folder) or FolderRecord()
     rows = schema.SNAPSHOTS.page(store, len(record.snapshots), folder + "\0") if record.snapshots else []
     snapshots = [row.snapshot for _, row in rows]
@@ -68,7 +67,7 @@ def _past(store: IKeyValueStore, folder: str, usage: PastUsage, time_ms: int) ->
 
     return FolderPast(
         folder,
-        usage,
+        stored_bytes.of_folder(store, folder),
         has_history=bool(own or Transaction.for_reading(store).history(folder).window_ms),
         has_locked_snapshots=any(each.lock not in (None, Lock()) for each in own),
         may_lock_versions=record.settings.locking is not None,
@@ -93,9 +92,8 @@ def _hold(
 
 
 def trashed_bytes(store: IKeyValueStore, folder: str) -> int:
-    """The bytes of a top folder's files in the trash."""
-    usage = schema.USAGE.get(store, folder)
-    return usage.past.trashed_bytes if usage and usage.past else 0
+    """The stored bytes that only the trash of a top folder holds."""
+    return stored_bytes.of_folder(store, folder).trash
 
 
 def uploads(store: IKeyValueStore, start: int) -> list[tuple[int, UploadRecord]]:
@@ -111,9 +109,12 @@ def open_multiparts(store: IKeyValueStore, start: int) -> tuple[list[tuple[int, 
 
 
 def parts_length(store: IKeyValueStore, upload_id: int, start: int) -> tuple[int, int | None]:
-    """The bytes of some parts of a multipart upload from the number ``start`` on, and where the next page begins."""
+    """The bytes that were sent for some parts of a multipart upload from the number ``start`` on, and where the next
+    page begins.  A part that was copied from a file takes no space.
+    """
     rows = schema.PARTS.page(store, PAGE_ROWS + 1, upload_id, start=(upload_id, start))
-    return sum(part.length for _, part in rows[:PAGE_ROWS]), rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None
+    sent = sum(part.length for _, part in rows[:PAGE_ROWS] if part.version == part.content)
+    return sent, rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None
 
 
 def scheme_for(store: IKeyValueStore, name: str) -> Scheme:

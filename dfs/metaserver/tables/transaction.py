@@ -19,12 +19,14 @@ from dfs.metaserver.tables.records import (
     AccessRecord,
     EventsAndBalance,
     ExtentList,
+    ExtentRecord,
     FileRecord,
     FolderRecord,
     Head,
     MultipartRecord,
     NodeAdminRecord,
     NumberRecord,
+    PartRecord,
     ReplicaRecord,
     Standing,
     UnderReplicated,
@@ -129,6 +131,8 @@ class Transaction:
 
     :ivar audited: what the entry has done to names.  A rule adds to it, and dfs.metaserver.apply.audit records it.
     :ivar audit_fields: who asked for the entry, or b"" if it does not say so.
+    :ivar former_files, former_rows, former_parts: the records that the entry has replaced, None for one that it has
+        added.  dfs.metaserver.apply.files.stored_bytes counts by them.
     """
 
     def __init__(self, overlay: Overlay, head: Head) -> None:
@@ -141,6 +145,9 @@ class Transaction:
         self.effects: list[Effect] = []  # of the present entry; no part of the state
         self.has_begun_run = False  # the same
         self.floors: dict[str, int] = {}  # of folders that this command has emptied, and may fill again
+        self.former_files: dict[int, FileRecord | None] = {}
+        self.former_rows: dict[tuple[int, int], ExtentRecord | None] = {}
+        self.former_parts: dict[tuple[int, int], PartRecord | None] = {}
         self._stamp = 0
         self._level = 0  # the highest that was found pinned
         self._folder_of: str | None = None
@@ -228,11 +235,11 @@ class Transaction:
         start = table.key(*after) + b"\0" if after else begin
         return [table.parse(key) for key in self._overlay.keys(begin, start, limit)]
 
-    file, _put_file = _shorthands(schema.FILES)
+    file, _write_file = _shorthands(schema.FILES)
     upload, put_upload = _shorthands(schema.UPLOADS)
     garbage, put_garbage = _shorthands(schema.GARBAGE)
-    extent, put_extent = _shorthands(schema.EXTENTS)
-    part, put_part = _shorthands(schema.PARTS)
+    extent, _write_extent = _shorthands(schema.EXTENTS)
+    part, _write_part = _shorthands(schema.PARTS)
     chunk, put_chunk = _shorthands(schema.CHUNKS)
     retired, put_retired = _shorthands(schema.RETIRED)
     node, put_node = _shorthands(schema.NODES)
@@ -258,6 +265,27 @@ class Transaction:
             self.put_named_file(file_id, file)
         else:
             self._put_file(file_id, file)
+
+    def _put_file(self, file_id: int, file: FileRecord | None) -> None:
+        if self.head.counted_to and file_id not in self.former_files:
+            self.former_files[file_id] = self.file(file_id)
+        self._write_file(file_id, file)
+
+    def add_file(self, file_id: int, file: FileRecord) -> None:
+        """Store the record of a file whose id is known to be new.  This saves a read."""
+        if self.head.counted_to:
+            self.former_files.setdefault(file_id, None)
+        self.add(schema.FILES, file_id, file)
+
+    def put_extent(self, extents: int, number: int, row: ExtentRecord | None) -> None:
+        if self.head.counted_to and (extents, number) not in self.former_rows:
+            self.former_rows[extents, number] = self.extent(extents, number)
+        self._write_extent(extents, number, row)
+
+    def put_part(self, owner: int, number: int, part: PartRecord | None) -> None:
+        if self.head.counted_to and (owner, number) not in self.former_parts:
+            self.former_parts[owner, number] = self.part(owner, number)
+        self._write_part(owner, number, part)
 
     def put_named_file(self, file_id: int, file: FileRecord) -> None:
         """Store a file, and give it its name."""

@@ -10,7 +10,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL, LEVEL_5, LEVEL_6, LEVEL_8
+from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL, LEVEL_5, LEVEL_6, LEVEL_8, LEVEL_11
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.public import Public
@@ -93,11 +93,14 @@ class HistorySettings:
 
 @record
 class PastUsage:
-    """The files and bytes that a top folder's versions, trash and snapshots hold.  Bytes that several files share count
-    for each.
+    """The files and bytes that a top folder's versions, trash and snapshots hold.
 
-    ``versions`` are older S3 versions and delete markers, and count for the quota.  ``trashed`` files are in the trash;
-    former names of renamed files count there with 0 bytes.  ``held`` files are kept by the window or a snapshot.
+    ``versions`` are older S3 versions and delete markers.  ``trashed`` files are in the trash, with the former names of
+    renamed files.  ``held`` files are kept by the window or a snapshot.
+
+    ``version_bytes`` is what the versions count for the quota: the sizes that they show.  The other figures are stored
+    bytes, each once and without redundancy.  Bytes that a present file shows count in none of them.  Only in the
+    metadata's own tables are ``trashed_bytes`` and ``held_bytes`` the sizes that the files show.
     """
 
     versions: U64 = 0
@@ -106,6 +109,12 @@ class PastUsage:
     trashed_bytes: U64 = 0
     held: U64 = 0
     held_bytes: U64 = 0
+    stored_version_bytes: Annotated[U64 | None, Since(LEVEL_11)] = None  # if it differs from ``version_bytes``
+
+    @property
+    def version_space(self) -> int:
+        """The stored bytes that the versions hold."""
+        return self.version_bytes if self.stored_version_bytes is None else self.stored_version_bytes
 
 
 @record
@@ -260,7 +269,8 @@ class ListUsage:
 class Usage:
     """The number and total size of the files in a top folder, and its quota.  Replicas and the trash do not count.
 
-    ``past`` is None unless it has older versions, or files that a window or a snapshot holds.
+    ``past`` is None unless it has older versions, or files that a window or a snapshot holds.  ``bytes`` adds up
+    the sizes that the files show, and ``space`` counts the bytes that they share once.
     """
 
     folder: Name
@@ -268,6 +278,12 @@ class Usage:
     bytes: U64
     quota: U64 | None
     past: Annotated[PastUsage | None, Since(LEVEL_5)] = None
+    stored_bytes: Annotated[U64 | None, Since(LEVEL_11)] = None  # if it differs from ``bytes``
+
+    @property
+    def space(self) -> int:
+        """The stored bytes of the files, without redundancy."""
+        return self.bytes if self.stored_bytes is None else self.stored_bytes
 
 
 def quota_bytes(present: int, past: PastUsage | None) -> int:

@@ -6,13 +6,14 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U32, U64, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_6
+from dfs.protocol.levels import LEVEL_6, LEVEL_11
 from dfs.protocol.messages.health import MAX_FOLDER
 from dfs.protocol.values import Name, NodeName
 from dfs.runtime.units import format_size
 
 MAX_FILLED = 64
 FILLED_IN_A_HINT = 4
+MAX_TRASHED_NAMES = 16
 SPARED_MS = 600_000  # a file stays in the trash for so long, however many are there
 
 
@@ -51,6 +52,14 @@ class TrashCut:
 
 
 @record
+class TrashedName:
+    """A name, and the stored bytes of its former states that only the trash holds."""
+
+    name: Name
+    bytes: U64
+
+
+@record
 class TrashState:
     """How full the trash is, and whether it can keep its files for their time.
 
@@ -86,8 +95,8 @@ class FilledDisk:
 
 @record
 class SpaceUse:
-    """A breakdown of the used space, and the step that would free the most.  Sizes are those of the files, without
-    their copies and parity.  Bytes that several files share count for each.
+    """A breakdown of the used space, and the step that would free the most.  Sizes are stored bytes, without
+    their copies and parity.  Shared bytes count once: for the files, else the versions, the snapshots, or the trash.
 
     :ivar snapshots: what only snapshots and windows keep.
     :ivar uploads: what unfinished uploads have stored so far.
@@ -99,6 +108,7 @@ class SpaceUse:
     :ivar may_be_locked: locks may keep what the remedy would free.  What a mirror keeps, other history may keep too.
         Such a remedy is named only if there is no other.
     :ivar filled: where the remedy is to remove the files of other programs.
+    :ivar largest_in_trash: the names that add most to the trash, the largest first.  Only an admin is told.
     """
 
     files: U64 = 0
@@ -114,6 +124,12 @@ class SpaceUse:
     trash_ended_ms: U64 | None = None
     may_be_locked: bool = False
     filled: Annotated[tuple[FilledDisk, ...], AtMost(MAX_FILLED), Since(LEVEL_6)] = ()
+    largest_in_trash: Annotated[tuple[TrashedName, ...], AtMost(MAX_TRASHED_NAMES), Since(LEVEL_11)] = ()
+
+    @property
+    def stored(self) -> int:
+        """All bytes that dfs has stored."""
+        return self.files + self.trash + self.versions + self.snapshots + self.uploads
 
     @property
     def holders(self) -> str:

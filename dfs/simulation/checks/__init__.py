@@ -5,6 +5,7 @@
     durability.py     committed chunks are on enough disks; all is repaired some time after the last fault
     acknowledged.py   an acknowledged upload is durable at the moment of its acknowledgement
     sharing.py        stored bytes that files share are counted right
+    stored_bytes.py   each stored byte counts once, for the best of its keepers
     shards.py         what must hold of coded chunks
     history.py        the history tables agree with the files
     walks.py          what a walk over all files would find is marked or has its due time

@@ -29,6 +29,7 @@ from dfs.simulation.checks.history import history_problem
 from dfs.simulation.checks.raft import RaftCheck
 from dfs.simulation.checks.shards import ShardCheck, unconverted
 from dfs.simulation.checks.sharing import sharing_problem
+from dfs.simulation.checks.stored_bytes import stored_bytes_problem
 from dfs.simulation.checks.walks import walks_problem
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
 from dfs.simulation.cluster.disk_view import begins_with, paths, peek_part
@@ -173,7 +174,8 @@ class DurabilityCheck:
 
         head = max((machine.head for machine in machines), key=lambda head: head.index)
         store = store_of(leader.program)
-        if problem := sharing_problem(store) or history_problem(store) or walks_problem(store):
+        problem = sharing_problem(store) or history_problem(store) or walks_problem(store)
+        if problem := problem or stored_bytes_problem(store):
             self.violated(problem)
         if head.waiting or head.stand_ins:
             return f"{head.waiting + head.stand_ins} deleted files wait"

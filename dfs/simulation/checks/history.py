@@ -81,7 +81,9 @@ def history_problem(store: IKeyValueStore) -> str:
 
 def _counted_usage(store: IKeyValueStore) -> Counter[tuple[str, str]]:
     usages = {folder: asdict(row.past) for (folder,), row in rows(store, schema.USAGE).items() if row.past}
-    return Counter({(folder, name): count for folder, usage in usages.items() for name, count in usage.items()})
+    return Counter(
+        {(folder, name): count for folder, usage in usages.items() for name, count in usage.items() if count}
+    )
 
 
 def _true_usage(held: dict[Holder, dict[int, FileRecord]], versioned: list[str]) -> Counter[tuple[str, str]]:

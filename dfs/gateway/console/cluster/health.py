@@ -85,7 +85,8 @@ def _space(health: Health) -> str:
     free = f"there is free space for about {format_size(capacity.fits)}"
     if not health.bytes:
         return joined(f"They get {scheme_name(capacity.written)}, and {free}.", room_sentences(capacity))
-    return joined(f"{format_size(health.bytes)} are stored, and {free} more.", room_sentences(capacity))
+    stored = health.bytes if health.space is None else health.space.files
+    return joined(f"{format_size(stored)} are stored, and {free} more.", room_sentences(capacity))
 
 
 class SafetyPage:

@@ -108,7 +108,7 @@ function redundancy(bucket) {
     title: "Redundancy", right: "admin",
     content: [
       value(schemeName(scheme), !own && ", the cluster's default"),
-      note(schemeCost(scheme, bucket.usage?.bytes), scheme.limits && ` ${scheme.limits}`),
+      note(schemeCost(scheme, bucket.usage?.space), scheme.limits && ` ${scheme.limits}`),
       disks < scheme.pieces && h("p.error", {}, `That needs ${scheme.pieces} disks, and only ${disks} are in service. `,
         h("a", { href: "#/" }, "See how safe the files are now")),
       waiting > 0 &&
@@ -122,7 +122,7 @@ function chooseScheme(bucket) {
   const { scheme, own, offered, default: usual } = bucket.redundancy;
   const radio = (each, word, checked, label) =>
     option({ type: "radio", name: "scheme", value: word, checked, required: true }, label,
-      schemeCost(each, bucket.usage.bytes));
+      schemeCost(each, bucket.usage.space));
   dialog("Redundancy", [
     h("fieldset", {}, h("legend.unseen", {}, "Scheme"),
       radio(usual, "", !own, `The cluster's default, now ${usual.name}`),

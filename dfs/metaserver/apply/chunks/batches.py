@@ -290,7 +290,7 @@ def add_ordinary(
         state.add(schema.REPLICAS, replica.node, item.file_id, 0, ReplicaRecord(replica.number, item.length))
 
     file = files.new_file(upload, stored, wall_ms)
-    state.add(schema.FILES, item.file_id, file)
+    state.add_file(item.file_id, file)
     state.next_change()
     names.link(state, item.file_id, file)
     state.audited.append(AuditedName(Effect.STORED, upload.name, item.file_id))

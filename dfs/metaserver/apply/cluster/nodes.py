@@ -32,6 +32,7 @@ from dfs.metaserver.apply.commands import (
     SetBalancing,
     UndrainNode,
 )
+from dfs.metaserver.apply.files import stored_bytes
 from dfs.metaserver.apply.files.mirrors import raise_default_alarms
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
@@ -211,6 +212,7 @@ def pin(state: Transaction, command: PinMember) -> MemberPinned:
         state.put(schema.MEMBERS, command.name, pinned)
         if not state.head.files and state.has_level(LEVEL_6):  # a new cluster has no names to migrate
             state.put(schema.COPIED, schema.ALL_COUNTED)
+        stored_bytes.begin(state)
         if command.name == schema.pin_of(AGE_LEVEL):
             undo_false_forks(state)
         if command.name == schema.pin_of(MIRROR_ALARM_LEVEL):

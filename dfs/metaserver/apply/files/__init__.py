@@ -4,6 +4,7 @@ The file system::
 
     uploads commit ranges             how a file is written
     names past extents                the one place where names change; files without a name; shared bytes
+    stored_bytes                      counts each stored byte once, by what holds it
     files rename trash folders        copies and properties; renames; deletes and restores; removal
 
 The features that are built on it::

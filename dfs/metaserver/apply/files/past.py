@@ -98,6 +98,12 @@ def _was_nameless_in_backup(state: Transaction, file: FileRecord) -> bool:
     return rebuild is not None and file.past.until <= rebuild.stamp
 
 
+def outlives_trash(state: Transaction, file: FileRecord) -> bool:
+    """Whether a file would be kept if it were purged from the trash now."""
+    passed_on = _with_next_holder(state, file, is_version=False, wants_trash=False)
+    return passed_on.state is not FileState.LIVE or was_nameless_at_fork(state, file)
+
+
 def was_nameless_at_fork(state: Transaction, file: FileRecord) -> bool:
     """Whether a branch that the owner has given up may have restored this file.  A stand-in does not count, as in
     :func:`spare_in_trash`.

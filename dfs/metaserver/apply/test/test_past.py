@@ -22,6 +22,7 @@ from dfs.protocol.messages import HistorySettings, Locking, Retention, Versionin
 from dfs.protocol.values import ANYTHING, APPEND, FileSpec, Lock, LockMode, Properties, When
 from dfs.simulation.checks.history import history_problem
 from dfs.simulation.checks.sharing import sharing_problem
+from dfs.simulation.checks.stored_bytes import stored_bytes_problem
 from dfs.test.marks import slow
 
 WALL = 1_700_000_000_000
@@ -144,6 +145,7 @@ class ModelTests(PastCase):
                 self.assertEqual((self.listing(stamp), self.listing(stamp, "/")), self.seen[stamp], step)
                 compared += stamp != self.now()
             self.assertEqual(history_problem(self.tables) or sharing_problem(self.tables), "", step)
+            self.assertEqual(stored_bytes_problem(self.tables), "", step)
         self.assertGreater(compared, 250)
         self.check_feed(began)
         self.drop_all()

@@ -72,6 +72,8 @@ class FreeSpaceTests(SynchronousTestCase):
             services=SimpleNamespace(database=database, roster=roster, config=config, seconds=lambda: 1.0),
             write_quorum=lambda copies: 1,
             head=SimpleNamespace(read_stale=lambda: database.read_stale(queries.head)),
+            ended_lists=SimpleNamespace(read_stale=lambda: succeed([])),
+            run=lambda job: succeed(None),
             repair_planner=planner,
             returning=ReturningSpace(),
             feature_level=SimpleNamespace(has=lambda level: True),
@@ -85,7 +87,7 @@ class FreeSpaceTests(SynchronousTestCase):
         disks = [SimpleNamespace(total=total, used=400 << 20, available=0) for total in (512 << 20, TOTAL)]
         disks[1].available = TOTAL // 2
         roster = SimpleNamespace(entry=disks.__getitem__, watermarks=lambda entry: watermarks_of(entry.total))
-        margins = Margins(roster, [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in (0, 1)], None)
+        margins = Margins(roster, [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in (0, 1)])
         self.assertEqual([margins.could_help(length << 20, 400 << 20, 2) for length in (50, 100)], [False, True])
         self.assertTrue(margins.could_help(200 << 20, 1 << 40, 2), "a sparse file hides what the disks get back")
 
@@ -94,7 +96,7 @@ class FreeSpaceTests(SynchronousTestCase):
         disks = [SimpleNamespace(total=TOTAL, used=0, available=free) for free in (MARKS.healing, TOTAL, TOTAL)]
         roster = SimpleNamespace(entry=disks.__getitem__, watermarks=lambda entry: MARKS)
         views = [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in range(3)]
-        margins = Margins(roster, views, SimpleNamespace(waiting_bytes=1000, waiting=0))
+        margins = Margins(roster, views, 1000)
         for debt, expected in (
             ({"bytes": 1000}, True),
             ({"bytes": 1001}, False),
