@@ -35,14 +35,16 @@ from dfs.client.context.session import Session
 from dfs.client.context.shared_memory import SharedMemory
 from dfs.client.download.chunk_map import ChunkMap, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
-from dfs.client.errors import BadRequest
+from dfs.client.errors import BadRequest, ChunkUnreadable, FileGone
 from dfs.client.folders import Folder, Folders, has_contents, is_marker, matching, one_level
 from dfs.client.many_files.trees import Trees
 from dfs.client.names import check_name, check_parallel
 from dfs.client.parts.edits import Edit, Editor
+from dfs.client.parts.lost_chunks import LostChunks
 from dfs.client.parts.merges import Merges
 from dfs.client.parts.multipart import Multipart, condition
 from dfs.client.parts.recipes import RecipeQueue
+from dfs.client.parts.sharing import is_as_safe_shared
 from dfs.client.past.history import History, view_of
 from dfs.client.past.versions import Versions
 from dfs.client.progress import Meter, Observer
@@ -58,7 +60,7 @@ from dfs.disk.interfaces import IDisk, IMachine
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
-from dfs.protocol.errors import FileNotFound
+from dfs.protocol.errors import FileNotFound, NoSpace
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     ChunkInfo,
@@ -152,6 +154,7 @@ class BaseClient:
         self._acting_briefly = lru_cache(MAX_TEMPORARY)(self._acting_as.__wrapped__)
         self._requests = SharedRequests(context)
         self._recipes = RecipeQueue(self._requests)
+        self._lost_chunks = LostChunks(context)
         self._merges = Merges(self._requests, self._recipes)
         self._seconds = context.runtime.reactor.seconds
 
@@ -323,7 +326,15 @@ class BaseClient:
 
     async def store_edit(self, edit: Edit) -> FileInfo:
         """For the mount: store a new version of a file, and send only the bytes that the cluster lacks."""
-        return await Editor(self._context, self.multipart).store(edit)
+        editor = Editor(self._context, self.multipart)
+        with suppress(ChunkUnreadable, FileGone, NoSpace):  # the edit itself may still succeed
+            if (mending := await self._lost_chunks.mending(edit)) is not None:
+                return await editor.store(mending)
+        return await editor.store(edit)
+
+    async def may_share(self, source: FileInfo, offset: int, length: int, target: str, replication: int | None) -> bool:
+        """For the mount: whether a shared range of a file is as safe in ``target`` as one that is stored again."""
+        return await is_as_safe_shared(self._context, source, offset, length, target, replication)
 
     async def takes_drafts(self, name: str) -> bool:
         """For the mount: whether the cluster knows drafts.  Servers of 0.8.0 keep each store as an ordinary version."""

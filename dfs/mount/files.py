@@ -348,7 +348,8 @@ class Files:
     ) -> int:
         """Let a range of the target share the stored bytes of the source, and return its length.
 
-        Raises EOPNOTSUPP where that is not possible or gains nothing.  The kernel then reads and writes the bytes.
+        Raises EOPNOTSUPP where that is not possible, gains nothing, or would give the target other redundancy than a
+        written file gets.  The kernel then reads and writes the bytes.
         """
         origin = source.file.inode
         file = target.file
@@ -362,9 +363,12 @@ class Files:
         # The cluster shares only what it finds by name.
         try:
             info = await self._client.stat(origin.name)
-        except FileNotFound, Forbidden:
+            is_stored = info.file_id == origin.version and offset + length <= info.size
+            copies = self._replication(file.inode)
+            may_share = is_stored and await self._client.may_share(info, offset, length, file.inode.name, copies)
+        except FileNotFound, FileGone, Forbidden:
             raise refusal(errno.EOPNOTSUPP) from None
-        if info.file_id != origin.version or origin.is_dirty or offset + length > info.size:
+        if not may_share or origin.is_dirty:
             raise refusal(errno.EOPNOTSUPP)
 
         await self.quotas.admit(file.inode, max(file.inode.size, start + length))

@@ -15,7 +15,7 @@ from dfs.cli.admin.status import cluster_flags, disk_line
 from dfs.cli.command import Command, Parser
 from dfs.cli.output import Bar, count, print_json, printable
 from dfs.client.admin.check import Damage, Finding
-from dfs.client.admin.fsck import CORRUPT, Report
+from dfs.client.admin.fsck import CORRUPT, UNREADABLE, Report
 from dfs.client.admin.status import bad_disks
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
@@ -29,8 +29,8 @@ from dfs.runtime.units import format_size
 PARALLEL = 4
 
 SHARED = (
-    "next: shared bytes belong to copies of that file, or to its past under another name; a present file of its name "
-    "may be sound\n      They count until the copies are deleted and the past has ended; see "
+    "next: shared bytes belong to deleted copies or former states of that file; no present file that was checked shows "
+    "them\n      They count until that past has ended; see "
     "`dfs manual something-is-wrong files-cannot-be-read`"
 )
 
@@ -43,7 +43,7 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
 
     def show(finding: Finding) -> None:
         bar.end()
-        if finding.damage in (Damage.UNSOUND, Damage.LOST):
+        if finding.damage in UNREADABLE:
             unreadable[finding.file_id] = finding
         if options.json:
             print_json(document(finding))

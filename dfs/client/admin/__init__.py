@@ -11,7 +11,8 @@
 - :mod:`~dfs.client.admin.users`: users, their rights and keys;
 - :mod:`~dfs.client.admin.audit`: reads the audit log;
 - :mod:`~dfs.client.admin.keys`: the rotation of the cluster's key;
-- :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`; and
+- :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`, and
+  :mod:`~dfs.client.admin.affected`: which files show a lost chunk;
   :mod:`~dfs.client.admin.whatif`: what a loss would cost.  Both read the :mod:`~dfs.client.admin.survey`;
 - :mod:`~dfs.client.admin.metadata_backup`: the metadata as a hidden file on the chunk servers, which
   :mod:`~dfs.client.admin.metadata_backup_check` compares with the state hash.

@@ -10,6 +10,7 @@ from functools import partial
 
 from attrs import define, evolve, field
 
+from dfs.client.admin.affected import LostContents
 from dfs.client.admin.check import Damage, DeepCheck, Finding, RecordCheck, on_suspect_servers
 from dfs.client.admin.status import failed_servers
 from dfs.client.admin.survey import Part, parts
@@ -31,6 +32,8 @@ from dfs.runtime.concurrency import pause
 
 CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT, Damage.MISSING))
 """The kinds of damage that are worse than a lack of copies."""
+
+UNREADABLE = frozenset((Damage.UNSOUND, Damage.LOST))
 
 UNCOUNTED = frozenset((NodeState.DEAD, NodeState.DRAINED))
 """Holders that stay on record after their replica has been replaced."""
@@ -131,6 +134,16 @@ async def check_files(
     last_affected = None
     has_failed: dict[str, bool] = {}  # the disks of suspect servers
 
+    lost = LostContents(context)
+
+    def tell(finding: Finding) -> None:
+        nonlocal last_affected
+        report.damages[finding.damage] += 1
+        if finding.file_id != last_affected:
+            last_affected = finding.file_id
+            report.affected += 1
+        found(finding)
+
     inventories = _InventoryWait(context, report)
     await inventories.begin()
     surveyed = parts(context, prefix, inventories.is_outdated)
@@ -147,11 +160,10 @@ async def check_files(
                 report.silent[finding.node] += 1
 
         for finding in [each for each in findings if await _still(context, part, each)] + of_replicas:
-            report.damages[finding.damage] += 1
-            if finding.file_id != last_affected:
-                last_affected = finding.file_id
-                report.affected += 1
-            found(evolve(finding, is_past=part.is_past, is_shared=part.is_shared))
+            placed = evolve(finding, is_past=part.is_past, is_shared=part.is_shared)
+            may_affect_others = finding.damage in UNREADABLE and not part.is_past
+            if not (may_affect_others and await lost.hold(placed)):
+                tell(placed)
 
         report.past += part.is_past and part.last
         report.files = record.files
@@ -160,6 +172,9 @@ async def check_files(
         report.replicas = replicas.replicas
         if progress is not None:
             progress(report)
+
+    async for finding in lost.findings(prefix):
+        tell(finding)
     return report
 
 

@@ -8,7 +8,7 @@ and a walk fetches them in batches, so that each costs no request of its own.
 import hashlib
 import math
 from bisect import bisect_right
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -33,7 +33,7 @@ from dfs.protocol.messages import (
     ShownBy,
 )
 from dfs.protocol.security.partial_grants import range_of, window_of
-from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
+from dfs.protocol.values import NO_DIGEST, FileId, NodeState, extended_digest
 from dfs.runtime.concurrency import gather
 from dfs.runtime.locks import Lock, locked
 
@@ -58,6 +58,25 @@ async def find_file(context: Context, name: str) -> FileInfo:
 def file_gone(name: str) -> FileGone:
     """The error for a file that was deleted while it was read."""
     return FileGone(f"{name!r} was deleted while it was read", "the file is gone; list the names that are there")
+
+
+def has_enough(chunk: ChunkInfo, without: Collection[NodeState]) -> bool:
+    """Whether a chunk can be read without the servers that are in these states."""
+    if chunk.stripe is None:
+        return any(replica.state not in without for replica in chunk.replicas)
+    shards = sum(any(replica.state not in without for replica in shard.replicas) for shard in chunk.stripe.shards)
+    return shards >= chunk.stripe.scheme.data
+
+
+async def extents_of(
+    context: Context, info: FileInfo, offset: int = 0, end: int | None = None
+) -> AsyncIterator[Extent]:
+    """Yield the extents that cover a range of a file, by default all of it.  Raises FileGone."""
+    chunks = ChunkMap(context, info)
+    while offset < (info.size if end is None else end):
+        extent = await chunks._extent_at(offset)
+        offset = extent.start + extent.length
+        yield extent
 
 
 async def retry_if_replaced[T](

@@ -10,8 +10,8 @@ from attrs import define, field
 
 from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.tables.records import CensusRecord, FileRecord, FileState
+from dfs.metaserver.tables import queries, schema, stored_bytes
+from dfs.metaserver.tables.records import CensusRecord, FileRecord, FileState, Keeper
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import ChunkGroup, LostFiles
 from dfs.protocol.redundancy import Scheme, is_shard, losses_survived
@@ -165,7 +165,9 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Failure
 
 def _loss(store: IKeyValueStore, file_id: int, file: FileRecord) -> Loss:
     if file.state is FileState.CONTENT or schema.REFERENCES.get(store, file_id) is not None:
-        return "shared"
+        keeper = stored_bytes.best_sharer(store, file_id)
+        if keeper is None or keeper is Keeper.NAME:
+            return "shared"
     return "present" if file.state is FileState.LIVE else "past"
 
 

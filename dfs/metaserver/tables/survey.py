@@ -76,7 +76,8 @@ class _Page:
 
         is_nameless = record.state in (FileState.TRASHED, FileState.HELD)
         is_past = is_nameless and schema.REFERENCES.get(self._store, file_id) is None
-        is_shared = not is_past and (is_nameless or self._has_ended(record))
+        has_ended = is_nameless or (record.state is FileState.CONTENT and bool(record.since))
+        is_shared = has_ended and not is_past and not self._is_part_of_successor(record)
         self._files.append(SurveyedFile(info, tuple(chunks), is_past, is_shared))
         complete = len(chunks) == len(pairs)
         self.at = schema.place(file_id, LAST_INDEX if complete else chunks[-1].index)
@@ -86,16 +87,11 @@ class _Page:
         """Count a row that was read but adds nothing against the page's limit."""
         self._left -= 1
 
-    def _has_ended(self, file: FileRecord) -> bool:
-        """
-        Whether a file once had a name, and is now only the content of other files.  If a composed file has that name,
-        as after an append, it is taken for a part of that one.
-        """
-        if file.state is not FileState.CONTENT or not file.since:
-            return False
+    def _is_part_of_successor(self, file: FileRecord) -> bool:
+        """Whether a composed file has the name that a shared content once had, as after an append or an edit."""
         file_id = queries.named(self._store, file.name)
         present = schema.FILES.get(self._store, file_id) if file_id else None
-        return present is None or not present.extents
+        return present is not None and bool(present.extents)
 
     def _chunk(self, file_id: int, index: int, record: ChunkRecord) -> SurveyedChunk:
         nodes = record.nodes if record.committed else ()

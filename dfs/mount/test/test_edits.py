@@ -18,7 +18,8 @@ from dfs.mount.callers import UNKNOWN
 from dfs.mount.inodes import Inodes
 from dfs.mount.local_copy import RANGES, abandoned
 from dfs.protocol.messages import ExtentPage, ListExtents
-from dfs.protocol.values import CHECKSUM, ETAG
+from dfs.protocol.values import CHECKSUM, ETAG, MIN_CHUNK_SIZE, chunk_id
+from dfs.simulation.cluster import replica_view
 from dfs.simulation.cluster.inspection import store_of
 from dfs.test.marks import slow
 from dfs.test.test_multipart import on_cluster
@@ -78,6 +79,18 @@ class Mount:
             offset, length = map(int, line.split())
             content[offset : offset + length] = copy[offset : offset + length]
         return content
+
+
+async def lose_chunk(cluster, fs, content, index):
+    """Let all replicas of a chunk rot, and a check find that."""
+    await cluster.sleep(5)
+    name = chunk_id(cluster.cluster_id, content, index).hex()
+    for node in cluster.chunks.values():
+        for replica in replica_view.stored(node.host.disk, cluster.cluster_id):
+            if replica.name.startswith(name):
+                replica.rot(node.host.disk, 0)
+    await fs.check("", lambda finding: None, deep=True, repair=True)
+    await cluster.sleep(5)
 
 
 async def errno_of(call):
@@ -224,6 +237,43 @@ class EditTests(SynchronousTestCase):
             await mount.files.release(target)
             self.assertEqual(list(await mount.contents(name)) == [self.first], is_shared)
             self.assertTrue(await mount.stored(name) == OLD)
+
+    @on_cluster
+    async def test_copy_with_other_redundancy(self, fs):
+        """The kernel has to copy bytes whose copies a writer has chosen, also from within a file that follows."""
+        await fs.upload(OLD, "frail", replication=1)
+        await fs.upload(OLD, "sound")
+        await fs.compose(["sound", "frail"], "mixed")
+        mount = Mount(self, fs)
+        for source, offset, target, error in (
+            ("frail", 0, "sound", errno.EOPNOTSUPP),
+            ("sound", 0, "frail", errno.EOPNOTSUPP),
+            ("mixed", SIZE, "sound", errno.EOPNOTSUPP),
+            ("mixed", 0, "sound", 0),
+        ):
+            copying = mount.copy(await mount.open(source), offset, await mount.open(target), 0, SIZE)
+            self.assertEqual(await errno_of(copying), error, (source, offset, target))
+
+    @on_cluster
+    async def test_mended_in_place(self, fs):
+        """A check names the edited file that shows a lost chunk.  Overwritten, the chunk goes with the file's past."""
+        content = Random(3).randbytes(6 * MIN_CHUNK_SIZE)
+        first = (await fs.upload(content, "file", chunk_size=MIN_CHUNK_SIZE)).file_id
+        mount = Mount(self, fs)
+        handle = await mount.open("file")
+        await mount.write(handle, 0, content[:10])
+        await mount.files.sync(handle)
+        await lose_chunk(self.cluster, fs, first, 2)
+
+        found = []
+        await fs.check("", found.append)
+        self.assertEqual([(each.name, each.file_id) for each in found], [("file", (await fs.stat("file")).file_id)])
+        for start, end, is_kept in ((1.25, 2.5, True), (2.5, 3.75, False)):
+            start, end = int(start * MIN_CHUNK_SIZE), int(end * MIN_CHUNK_SIZE)
+            await mount.write(handle, start, content[start:end])
+            await mount.files.sync(handle)
+            self.assertEqual(first in await mount.contents("file"), is_kept)
+        self.assertTrue(await mount.stored("file") == content)
 
     @on_cluster
     async def test_copy_of_unstored_bytes(self, fs):

@@ -219,7 +219,7 @@ class LostFiles:
     """How many files have a chunk that cannot be read.
 
     :ivar past: deleted or replaced ones, which only the trash or the history keeps.
-    :ivar shared: those whose bytes other files show too, as copies do.  How many files these affect is not counted.
+    :ivar shared: those whose bytes other present files show too, as copies do.  Those files are not counted.
     """
 
     present: U64 = 0

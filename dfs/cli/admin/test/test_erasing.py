@@ -121,13 +121,19 @@ class ErasingTests(test_history.HistoryCase):
         self.assertNotIn("lost", self.cluster.run(self.fs.check("", lambda _: None)).damages)
 
     def test_ended_original(self):
-        """A file that has left the trash, and whose bytes a copy shows, is not told like a present one."""
+        """A file that has left the trash, and whose bytes a copy shows, is not named.  The copy is."""
         self.store("p/x")
         for line in ("cp p/x p/y", "rm p/x", "trash empty --yes"):
             self.dfs(line)
         self.lose()
-        self.assertIn(f"p/x (deleted or replaced, id {self.frail[0]['file_id']}; its bytes are shared)", self.said)
-        self.assertIn("next: shared bytes", self.said)
+        self.assertIn("lost: p/y: from byte 0 on", self.said)
+        self.assertNotIn("p/x", self.said)
+
+        self.dfs("rm p/y")
+        self.assertIn("its bytes are shared", self.dfs("fsck", 6))
+        self.wait(10)
+        problems = self.cluster.run(self.fs.monitor.health()).problems
+        self.assertIn("No present file is affected", " ".join(each.effect for each in problems))
 
     def test_first_part_of_a_present_file(self):
         """A file that was appended to is not called replaced once its former self has left the trash."""
@@ -135,7 +141,7 @@ class ErasingTests(test_history.HistoryCase):
         self.cluster.run(self.fs.upload(b"more", "p/x", append=True))
         self.dfs("trash empty --yes")
         self.lose()
-        self.assertIn("lost: p/x  chunk 0", self.said)
+        self.assertIn("lost: p/x: from byte 0 on", self.said)
 
     def change(self, count):
         self.store("p/x")

@@ -6,12 +6,12 @@ read the file.
 """
 
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 from attrs import evolve
 
 from dfs.client.base import BaseClient
-from dfs.client.download.chunk_map import ChunkMap
+from dfs.client.download.chunk_map import ChunkMap, has_enough
 from dfs.client.download.read import read_chunk
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.errors import ChunkUnreadable, FileGone, FileNotFound
@@ -33,19 +33,11 @@ class OtherBytes(ChunkUnreadable):
     """A copy does not have the bytes that are recorded for a file."""
 
 
-def _has_enough(chunk: ChunkInfo, without: Collection[NodeState]) -> bool:
-    """Whether a chunk can be read without the servers that are in these states."""
-    if chunk.stripe is None:
-        return any(replica.state not in without for replica in chunk.replicas)
-    shards = sum(any(replica.state not in without for replica in shard.replicas) for shard in chunk.stripe.shards)
-    return shards >= chunk.stripe.scheme.data
-
-
 async def _is_chunk_lost(client: BaseClient, part: ChunkRange) -> bool:
     """Whether a chunk cannot be read.  The metadata tells, unless the chunk depends on a server that may be away."""
-    if _has_enough(part.chunk, _DOUBTFUL):
+    if has_enough(part.chunk, _DOUBTFUL):
         return False
-    if not _has_enough(part.chunk, _GONE):
+    if not has_enough(part.chunk, _GONE):
         return True
     try:
         await read_chunk(client._context, evolve(part, length=1))
