@@ -59,6 +59,8 @@ COMMON = (
 PLUMBING = {
     "fs.acting_as",
     "fs.store_edit",
+    "file.seek_data",
+    "file.seek_hole",
     "fs.takes_drafts",
     "fs.close_draft",
     "fs.membership.join",

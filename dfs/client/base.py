@@ -326,7 +326,7 @@ class BaseClient:
 
     async def store_edit(self, edit: Edit) -> FileInfo:
         """For the mount: store a new version of a file, and send only the bytes that the cluster lacks."""
-        editor = Editor(self._context, self.multipart)
+        editor = Editor(self._requests, self._recipes)
         with suppress(ChunkUnreadable, FileGone, NoSpace):  # the edit itself may still succeed
             if (mending := await self._lost_chunks.mending(edit)) is not None:
                 return await editor.store(mending)
@@ -580,7 +580,7 @@ class BaseClient:
 
     async def chunks(self, info: FileInfo) -> AsyncIterator[ChunkInfo]:
         """List a file's chunks in order, with the location of each replica."""
-        chunks = ChunkMap(self._context, info).walk()
+        chunks = ChunkMap(self._context, info).walk(skips_holes=True)
         while (part := await chunks.take()) is not None:
             yield part[1].chunk
 
@@ -625,7 +625,7 @@ class BaseClient:
 
     async def explain_file(self, info: FileInfo, index: int | None = None) -> AsyncIterator[Explanation]:
         """Explain each chunk of a file, or one.  They are counted as :meth:`chunks` lists them."""
-        chunks = ChunkMap(self._context, info).walk()
+        chunks = ChunkMap(self._context, info).walk(skips_holes=True)
         number = 0
         while (index is None or number <= index) and (part := await chunks.take()) is not None:
             if index in (None, number):

@@ -44,7 +44,7 @@ from dfs.client.errors import (
     PreconditionFailed,
     Unavailable,
 )
-from dfs.client.parts.edits import Edit, Shared
+from dfs.client.parts.edits import MAX_SLICE, Edit, Shared
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import UploadResult
 from dfs.client.upload.begin import LateProperties
@@ -715,7 +715,7 @@ class Files:
 
         async def source(start: int, end: int) -> Uploadable:
             file.check_wanted()
-            if not copy.missing(start, end):
+            if end - start > MAX_SLICE and not copy.missing(start, end):
                 return await self._source(file, start, end)
             return await read(start, end) if end - start <= CHUNK_SIZE else stream(start, end)
 

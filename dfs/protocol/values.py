@@ -181,6 +181,35 @@ class Draft:
     continues: bool
 
 
+MAX_PATCH = 65  # ranges of a patch: 32 changes, and what lies around them
+PATCH_PART = 0xFFFF
+"""The number in the PartKey of a patch.  Its label is that of a part, so a rebuild never takes it for the file."""
+
+
+class Origin(enum.IntEnum):
+    """Where the bytes in a range of an edited file come from."""
+
+    KEPT = 0  # the version that was edited
+    SENT = 1  # the upload that carries the patch
+    HOLE = 2  # nowhere: they are zeros
+
+
+@record
+class PatchRange:
+    """The next ``length`` bytes of an edited file.  Their origin has them from ``offset`` on."""
+
+    origin: Origin
+    offset: U64
+    length: U64
+
+
+@record
+class Patch:
+    """Turns an upload into an edit of the version that it replaces: the new file consists of these ranges."""
+
+    ranges: Annotated[tuple[PatchRange, ...], AtMost(MAX_PATCH)]
+
+
 @record
 class FileSpec:
     """The guarantees that a writer asks for a new file, such as a lock.  It travels whole from the request to the
@@ -188,8 +217,8 @@ class FileSpec:
 
     Unlike Properties, SetProperties cannot replace it.
 
-    ``fence`` is as in Operation, for small files, which get their names without one.  No file keeps it, or ``merge``.
-    Only a draft keeps ``draft``.
+    ``fence`` is as in Operation, for small files, which get their names without one.  No file keeps it, ``merge``
+    or ``patch``.  Only a draft keeps ``draft``.
     """
 
     lock: Lock | None = None
@@ -198,6 +227,7 @@ class FileSpec:
     provenance: FromElsewhere = None
     merge: Annotated[Merge | None, Since(LEVEL_10)] = None
     draft: Annotated[Draft | None, Since(LEVEL_11)] = None
+    patch: Annotated[Patch | None, Since(LEVEL_11)] = None
 
     @property
     def is_imported(self) -> bool:
@@ -294,6 +324,14 @@ def file_digest(chunk_hashes: bytes) -> bytes:
 
 
 NO_DIGEST = bytes(32)
+HOLE = FileId(0)  # the content of an extent whose bytes are zeros, and are stored nowhere.  Its digest is NO_DIGEST.
+
+
+def first_digest(height: int) -> bytes:
+    """The digest of an extent list without rows.  It is NO_DIGEST for a flat list, and differs at each height of a
+    tree.
+    """
+    return bytes([height]) * len(NO_DIGEST)
 
 
 def extended_digest(digest: bytes, content: bytes, offset: int, length: int) -> bytes:
@@ -425,6 +463,16 @@ class PartKey:
     number: U16
     first_row: U32 = 0
     sha256: Sha256 | None = None
+
+
+def patch_key(version: int) -> PartKey:
+    """The PartKey of an upload that carries a patch of this version."""
+    return PartKey(version, PATCH_PART)
+
+
+def is_patch(spec: FileSpec | None) -> bool:
+    """Whether an upload with this spec carries a patch."""
+    return spec is not None and spec.patch is not None
 
 
 def label_name(name: str, part: PartKey | None) -> str:

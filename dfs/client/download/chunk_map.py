@@ -2,7 +2,8 @@
 
 A plain file has chunks of its own.  A composed file has extents, each of which shows a range of some plain content.
 Extents and chunks are fetched from metadata by pages, when they are needed.  Small pieces come located in their page,
-and a walk fetches them in batches, so that each costs no request of its own.
+and a walk fetches them in batches, so that each costs no request of its own.  The pieces that edits have left of
+one chunk are read together, as a span.  A hole is read without any request.
 """
 
 import hashlib
@@ -15,7 +16,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from dfs.client.context import Context
-from dfs.client.download.replicas import ChunkRange
+from dfs.client.download.replicas import ChunkRange, Span
 from dfs.client.errors import ChunkUnreadable, FileGone
 from dfs.codec.record import evolve
 from dfs.protocol.errors import FileNotFound
@@ -33,12 +34,15 @@ from dfs.protocol.messages import (
     ShownBy,
 )
 from dfs.protocol.security.partial_grants import range_of, window_of
-from dfs.protocol.values import NO_DIGEST, FileId, NodeState, extended_digest
+from dfs.protocol.values import CHUNK_SIZE, HOLE, NO_DIGEST, ChunkId, FileId, Generation, NodeState, extended_digest
 from dfs.runtime.concurrency import gather
 from dfs.runtime.locks import Lock, locked
 
 CHUNKS_PER_PAGE = 64  # chunks that are listed at once; as many such pages are kept
 EXTENTS_PER_PAGE = 256  # extents that are listed at once
+MAX_GAP = 256 << 10  # bytes between two pieces of a span, which are read for nothing
+SPAN_EXTENTS = 128  # that are searched for the pieces of a span
+KEPT_SPANS = 4  # of a walk, each of at most MAX_BATCH bytes
 MAX_REPLACEMENTS = 10  # how often a file may be replaced while it is read
 
 type ReadSmall = Callable[[FileInfo, ChunkInfo], Coroutine[Deferred[Any], Any, bytes | None]]
@@ -121,6 +125,7 @@ class ChunkMap:
         read_small: ReadSmall | None = None,
     ) -> None:
         self.info = info
+        self.is_tree = False  # known once extents were listed
         self.lock = Lock()  # held during a lookup, so that readers share its answer
         self._context = context
         self._fresh = fresh
@@ -139,9 +144,40 @@ class ChunkMap:
             known = self._pages.get(each.extent.content.file_id, (0.0, {}))[1]
             self._keep(each.extent.content.file_id, (*known.values(), *each.chunks))
 
-    def walk(self, offset: int = 0, end: int | None = None) -> ChunkWalk:
+    def walk(self, offset: int = 0, end: int | None = None, *, skips_holes: bool = False) -> ChunkWalk:
         """A ChunkWalk over the chunks of a range of the file, by default of all of it."""
-        return ChunkWalk(self, offset, self.info.size if end is None else end)
+        return ChunkWalk(self, offset, self.info.size if end is None else end, skips_holes)
+
+    async def seek(self, offset: int, to_hole: bool) -> int:
+        """The first offset from this one on that lies in a hole, or else outside one.  The file's size if none does."""
+        if not self.info.holes:
+            return self.info.size if to_hole else min(offset, self.info.size)
+        while offset < self.info.size:
+            extent = await self._extent_at(offset)
+            if extent.is_hole == to_hole:
+                return offset
+            offset = extent.start + extent.length
+        return self.info.size
+
+    def span_from(self, part: ChunkRange, start: int, end: int) -> Span | None:
+        """The span of a located range at ``start`` with later ones of its chunk before ``end``.  None if it is alone,
+        or if its grant does not open the gaps.
+        """
+        if part.shown_by is None or part.length >= MAX_BATCH or range_of(part.chunk.grant) is not None:
+            return None
+        reach = part.offset + part.length
+        limit = min(part.offset + MAX_BATCH, part.chunk.length)
+        place = self._place_of(start) + 1
+        for extent in self._extents[place : place + SPAN_EXTENTS]:
+            if extent.start >= end:
+                break
+            if extent.content.file_id == part.file_id:
+                within = extent.offset - part.chunk.index * extent.content.chunk_size
+                its_end = min(within + min(extent.length, end - extent.start), part.chunk.length)
+                if not reach <= within < its_end <= limit or within - reach > MAX_GAP:
+                    break
+                reach = its_end
+        return Span(part.offset, reach - part.offset) if reach > part.offset + part.length else None
 
     async def locate(self, offset: int, end: int) -> tuple[Extent, ChunkRange]:
         """Find the chunk that holds the byte at ``offset``.  Returns its extent, and the range of the chunk up to
@@ -150,6 +186,10 @@ class ChunkMap:
         extent = await self._extent_at(offset)
         content = extent.content
         shown_by = ShownBy(self.info.file_id, extent.start) if is_composed(self.info) else None
+        if extent.is_hole:
+            length = min(min(end, extent.start + extent.length) - offset, CHUNK_SIZE)
+            nowhere = ChunkInfo(0, ChunkId(NO_DIGEST), Generation(0), length, NO_DIGEST, ())
+            return extent, ChunkRange(self.info.name, HOLE, nowhere, 0, length, shown_by)
         index, within = divmod(extent.offset + offset - extent.start, content.chunk_size)
         length = min(min(end, extent.start + extent.length) - offset, content.chunk_size - within)
         if extent.chunk is not None:
@@ -201,6 +241,7 @@ class ChunkMap:
         with suppress(FileNotFound):
             page = await self._context.ask(ListExtents(self.info.file_id, offset, EXTENTS_PER_PAGE), ExtentPage)
             if _covers(page.extents, offset):
+                self.is_tree = page.is_tree
                 return page.extents
         raise file_gone(self.info.name)
 
@@ -244,8 +285,10 @@ def _covers(extents: Sequence[Extent], offset: int) -> bool:
 class ChunkWalk:
     """Hands out the chunks of a range in order.  Several coroutines may take from it."""
 
-    def __init__(self, chunks: ChunkMap, offset: int, end: int) -> None:
+    def __init__(self, chunks: ChunkMap, offset: int, end: int, skips_holes: bool = False) -> None:
         self.info = chunks.info
+        self._skips_holes = skips_holes
+        self._spans: dict[tuple[FileId, int], Span] = {}  # the latest, by content and chunk
         self._chunks = chunks
         self._offset = offset
         self.end = end
@@ -258,25 +301,42 @@ class ChunkWalk:
         return await locked(self._chunks.lock, self._take) if self._offset < self.end else None
 
     async def _take(self) -> tuple[int, ChunkRange] | None:
-        start = self._offset
-        if start >= self.end:
-            return None
-        extent, part = await self._chunks.locate(start, self.end)
-        if _is_batched(extent, start, self.end):
-            if part.file_id not in self._batch:
-                self._batch = await self._chunks.fetch_small(start, self.end)
-            part = evolve(part, fetched=self._batch.get(part.file_id))
+        while (start := self._offset) < self.end:
+            extent, part = await self._chunks.locate(start, self.end)
+            if _is_batched(extent, start, self.end):
+                if part.file_id not in self._batch:
+                    self._batch = await self._chunks.fetch_small(start, self.end)
+                part = evolve(part, fetched=self._batch.get(part.file_id))
+            elif not extent.is_hole and (span := self._span(part, start)) is not None:
+                part = evolve(part, span=span)
 
-        self._offset += part.length
-        if part.shown_by is None:
-            self._hashes.update(part.chunk.sha256)
-        elif start == extent.start:
-            self._digest = extended_digest(self._digest, extent.content.digest, extent.offset, extent.length)
-        return start, part
+            if part.shown_by is None:
+                self._hashes.update(part.chunk.sha256)
+            elif start == extent.start and not self._chunks.is_tree:
+                self._digest = extended_digest(self._digest, extent.content.digest, extent.offset, extent.length)
+            if extent.is_hole and self._skips_holes:
+                self._offset = extent.start + extent.length
+                continue
+            self._offset += part.length
+            return start, part
+        return None
+
+    def _span(self, part: ChunkRange, start: int) -> Span | None:
+        key = part.file_id, part.chunk.index
+        span = self._spans.pop(key, None)
+        if span is None or not span.covers(part.offset, part.length):
+            span = self._chunks.span_from(part, start, self.end)
+        if span is not None and part.offset + part.length < span.offset + span.length:
+            if len(self._spans) >= KEPT_SPANS:
+                del self._spans[next(iter(self._spans))]
+            self._spans[key] = span
+        return span
 
     def check(self) -> None:
         """Raise ChunkUnreadable unless the chunks give the file's committed digest.  Call it after a walk over the
-        whole file.
+        whole file.  The digest of a tree depends on its lists, which a reader does not see.
         """
+        if self._chunks.is_tree:
+            return
         if (self._digest if is_composed(self.info) else self._hashes.digest()) != self.info.digest:
             raise ChunkUnreadable(f"the chunks of {self.info.name!r} do not give the digest that was committed")

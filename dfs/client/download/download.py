@@ -194,9 +194,11 @@ class FileDownload:
         file = await self._threads.run(self._disk.open, self._partial, True)
         try:
             await self._threads.run(file.truncate, self._info.size)
-            chunks = self._chunks.walk()
+            chunks = self._chunks.walk(skips_holes=True)
             await gather(self._context.runtime.reactor, (self._work(file, chunks, known) for _ in range(parallel)))
             chunks.check()
+            if self._info.holes:
+                self._meter.advance(self._info.holes)
             if self._sync:
                 await self._threads.run(file.sync)
             await self._threads.run(file.close)  # a network file system may tell only here that it is full

@@ -5,6 +5,7 @@ its retry budget ends.  The new answer may name another scheme, because chunks a
 """
 
 from contextlib import suppress
+from functools import partial
 
 from attrs import evolve
 
@@ -13,13 +14,14 @@ from dfs.client.context.retry_budget import RetryBudget
 from dfs.client.destination import Destination, MemoryDestination, write_to
 from dfs.client.download.chunk_map import file_gone
 from dfs.client.download.fetch import Fetch, Tries
-from dfs.client.download.replicas import ChunkRange
+from dfs.client.download.replicas import ChunkRange, Span
 from dfs.client.download.shards import ShardFetch
 from dfs.client.errors import ChunkUnreachable, ChunkUnreadable
 from dfs.client.progress import Meter
 from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks
 from dfs.protocol.security.partial_grants import range_of
+from dfs.runtime.locks import locked
 
 MAX_RENEWED = 1024  # files whose renewed grants are kept
 FIRST_BACKOFF = 0.1  # at most, before the second round
@@ -34,13 +36,16 @@ NONE_IS_SOUND = "no chunk server is known to have a sound replica"  # none is re
 
 async def read_into(context: Context, wanted: ChunkRange, destination: Destination, meter: Meter | None = None) -> None:
     """Write a verified range of a chunk to its destination.  Raises ChunkUnreadable, LocalFileError."""
+    if wanted.is_hole:
+        await _hand_over(context, wanted, wanted.offset, bytes(wanted.length), destination, meter)
+        return
     if wanted.fetched is not None:
-        if isinstance(destination, MemoryDestination):  # too few bytes to pay for a thread
-            destination.write(0, [memoryview(wanted.fetched)])
-        else:
-            await write_to(context.runtime.threads, destination, 0, [memoryview(wanted.fetched)])
-        if meter is not None:
-            meter.advance(wanted.length)
+        await _hand_over(context, wanted, 0, wanted.fetched, destination, meter)
+        return
+    if (span := wanted.span) is not None:
+        if (data := span.data) is None:
+            data = await locked(span.lock, partial(_read_span, context, wanted, span))
+        await _hand_over(context, wanted, span.offset, data, destination, meter)
         return
 
     listed = wanted.chunk.grant
@@ -66,6 +71,29 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
     if meter is not None:
         meter.advance(wanted.length)
         meter.short_circuit += fetch.local
+
+
+async def _hand_over(
+    context: Context,
+    wanted: ChunkRange,
+    offset: int,
+    data: bytes | bytearray,
+    destination: Destination,
+    meter: Meter | None,
+) -> None:
+    """Write a range from verified bytes in memory, which lie at ``offset`` within its chunk."""
+    if isinstance(destination, MemoryDestination):  # too few bytes to pay for a thread
+        destination.write(offset, [memoryview(data)])
+    else:
+        await write_to(context.runtime.threads, destination, offset, [memoryview(data)])
+    if meter is not None:
+        meter.advance(wanted.length)
+
+
+async def _read_span(context: Context, wanted: ChunkRange, span: Span) -> bytearray:
+    if span.data is None:
+        span.data = await read_chunk(context, evolve(wanted, offset=span.offset, length=span.length, span=None))
+    return span.data
 
 
 async def read_chunk(context: Context, wanted: ChunkRange) -> bytearray:

@@ -21,8 +21,9 @@ from dfs.protocol.errors import Cancelled, InternalError, ReplicaCorrupt
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica, ShownBy
 from dfs.protocol.security.partial_grants import WHOLE_CHUNK, window_of
-from dfs.protocol.values import PIECE, FileId, NodeState
+from dfs.protocol.values import HOLE, PIECE, FileId, NodeState
 from dfs.runtime.concurrency import cancellable
+from dfs.runtime.locks import Lock
 
 RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.MAINTENANCE: 3, NodeState.SUSPECT: 4}
 """By the state of the node; those that are not named come last."""
@@ -49,6 +50,19 @@ def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int,
     }
 
 
+class Span:
+    """A range of a chunk that is read once for several pieces of a file, with the short gaps between them."""
+
+    def __init__(self, offset: int, length: int) -> None:
+        self.offset = offset
+        self.length = length
+        self.lock = Lock()
+        self.data: bytearray | None = None
+
+    def covers(self, offset: int, length: int) -> bool:
+        return self.offset <= offset and offset + length <= self.offset + self.length
+
+
 @record
 class ChunkRange:
     """Bytes ``offset`` to ``offset + length`` of a chunk of the named file."""
@@ -61,11 +75,16 @@ class ChunkRange:
     shown_by: ShownBy | None = None  # where the chunk is content of a composed file
     fetched: bytes | None = None  # the whole chunk, verified, if it came in a batch already
     is_blinded: bool = False  # a shard for decoding, in which the bytes that the grant hides are blinded
+    span: Span | None = None  # it has these bytes, and is read in their place
+
+    @property
+    def is_hole(self) -> bool:
+        return self.file_id == HOLE
 
     @property
     def whole(self) -> bool:
         """Whether the range covers the whole chunk."""
-        return self.offset == 0 and self.length == self.chunk.length
+        return self.offset == 0 and self.length == self.chunk.length and not self.is_hole
 
     @property
     def is_cut(self) -> bool:

@@ -73,7 +73,7 @@ def _dropped(own: Sequence[Shared], size: int) -> Iterator[tuple[int, int]]:
 
 async def _parts(chunks: ChunkMap, ranges: Iterable[tuple[int, int]]) -> AsyncIterator[tuple[int, ChunkRange]]:
     for start, end in ranges:
-        walk = chunks.walk(start, end)
+        walk = chunks.walk(start, end, skips_holes=True)
         while taken := await walk.take():
             yield taken
 

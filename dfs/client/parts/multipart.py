@@ -171,7 +171,18 @@ class Multipart:
         :raises BadRequest: a part was sent again since.
         """
         chosen = tuple(m.ChosenPart(part.number, part.version) for part in parts)
-        choice = hashlib.sha256(b"".join(part.version.to_bytes(8, "big") for part in parts)).digest()
+        return await self._complete(upload, chosen, properties, condition(replace, if_version))
+
+    async def _complete(
+        self,
+        upload: MultipartUpload,
+        chosen: tuple[m.ChosenPart, ...],
+        properties: Properties | None,
+        replaces: int,
+        is_edit: bool = False,
+    ) -> FileInfo:
+        numbers = ((each.version, each.offset, each.length) if is_edit else (each.version,) for each in chosen)
+        choice = hashlib.sha256(b"".join(number.to_bytes(8, "big") for each in numbers for number in each)).digest()
         first = 0
         begins = True
 
@@ -185,8 +196,9 @@ class Multipart:
                 begins,
                 first,
                 chosen[first : first + PARTS_AT_ONCE],
-                condition(replace, if_version),
+                replaces,
                 properties,
+                is_edit,
             )
 
         while (answer := await self._context.mutate(step, m.Completion)).file is None:

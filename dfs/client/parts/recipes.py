@@ -16,8 +16,8 @@ from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import UploadOptions, with_reserved_part
 from dfs.client.upload_route import upload_any
 from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed
-from dfs.protocol.messages import GetRecipe, Recipe
-from dfs.protocol.messages.recipes import recipe_codec
+from dfs.protocol.messages import GetRecipe, Recipe, TreeRecipe
+from dfs.protocol.messages.recipes import encode_recipe
 from dfs.protocol.values import MIN_CHUNK_SIZE, PartKey
 from dfs.runtime.concurrency import gather
 from dfs.runtime.flow_switch import FlowSwitch
@@ -42,14 +42,26 @@ async def close_queues(reactor: object) -> None:
 
 async def store_recipes(requests: SharedRequests, name: str) -> None:
     """Store the recipes that a file lacks.  Does nothing if the file is plain or gone."""
+    context = requests.context
+    version = 0
     with suppress(FileNotFound):
-        while isinstance(recipe := await requests.context.ask(GetRecipe(name), object), Recipe):
-            data = recipe_codec.encode(recipe)
-            key = PartKey(recipe.file.file_id, 0, recipe.first_row, hashlib.sha256(data).digest())
-            options = UploadOptions(name, MIN_CHUNK_SIZE, recipe.file.replication, 1, False, part=key)
-            await upload_any(requests, data, with_reserved_part(requests.context, options))
+        while isinstance(recipe := await context.ask(GetRecipe(name, version), object), Recipe | TreeRecipe):
+            if isinstance(recipe, TreeRecipe):
+                version = recipe.file_id  # or a file that is edited all the time would never get its last recipe
+                await _upload(requests, name, recipe, version, recipe.last_place, recipe.replication)
+                continue
+            await _upload(requests, name, recipe, recipe.file.file_id, recipe.first_row, recipe.file.replication)
             if recipe.first_row + len(recipe.rows) == recipe.count:
                 return
+
+
+async def _upload(
+    requests: SharedRequests, name: str, recipe: Recipe | TreeRecipe, owner: int, place: int, replication: int
+) -> None:
+    data = encode_recipe(recipe)
+    key = PartKey(owner, 0, place, hashlib.sha256(data).digest())
+    options = UploadOptions(name, MIN_CHUNK_SIZE, replication, 1, False, part=key)
+    await upload_any(requests, data, with_reserved_part(requests.context, options))
 
 
 class RecipeQueue:

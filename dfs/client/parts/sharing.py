@@ -18,6 +18,8 @@ async def is_as_safe_shared(
     follows = follows_policy(copies, spec)
     is_converted = follows and await context.policies.of(target) is not None
     async for extent in extents_of(context, source, offset, offset + length):
+        if extent.is_hole:
+            continue
         content = extent.content
         has_copies = is_converted or content.replication == copies
         if not has_copies or follows_policy(content.replication, content.spec) != follows:

@@ -9,6 +9,7 @@ are hashed, with a key that is only in memory.
 In a Python without ``sqlite3`` all of it stays in memory.
 """
 
+import enum
 import pickle
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -21,13 +22,13 @@ from attrs import evolve, frozen
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dfs.client.errors import LocalFileError
-from dfs.client.rebuild.compositions import Composition, compositions
+from dfs.client.rebuild.compositions import Composition, compositions, tree_composition
 from dfs.client.rebuild.recovery import Candidate, Names
 from dfs.kv.engines import SQLITE, is_installed
 from dfs.kv.interfaces import Batch, prefix_end
 from dfs.kv.memory import MemoryStore
-from dfs.protocol.messages import BACKUP_PART, Recipe
-from dfs.protocol.values import FileId
+from dfs.protocol.messages import BACKUP_PART, Recipe, RecipeList, RecipeRow, TreeRecipe
+from dfs.protocol.values import HOLE, NO_DIGEST, FileId, extended_digest, first_digest
 
 CACHE_KIB = 32 << 10
 PAGE_SIZE = 256
@@ -35,6 +36,14 @@ NONCE_LENGTH = 12
 
 type Naming = tuple[str, str]
 """The name under which a file is to be recovered, and the reason if that is not its own."""
+
+
+class Pass(enum.IntEnum):
+    """The steps of a rebuild that go over each list of a tree once."""
+
+    READ = 0  # the footers of what it refers to are in the catalog
+    NOTED = 1  # a whole file needs it
+    RECORDED = 2
 
 
 @frozen
@@ -175,21 +184,28 @@ class Catalog:
         self._compositions = _Table[int, Composition](store, b"C", _number)
         self._is_nameless = _Table[int, bool](store, b"H", _number)  # content that comes back within composed files
         self._shown = _Table[int, int](store, b"S", _number)  # the longest row that shows a content
+        self._lists = _Table[int, tuple[FileId, RecipeList]](store, b"T", _number)  # of trees, with their recipes' ids
+        self._digests = _Table[int, bytes | str](store, b"D", _number)  # of these, or why one is not whole
+        self._passed = _Table[tuple[int, int], bool](store, b"P", _pair)  # by Pass and list
 
     def close(self) -> None:
         self._store.close()
 
     # ---- what the footers say
 
-    def add(self, files: Sequence[Candidate], recipes: Sequence[tuple[FileId, Recipe]]) -> None:
+    def add(self, files: Sequence[Candidate], recipes: Sequence[tuple[FileId, Recipe | TreeRecipe]]) -> None:
         """Note files, and recipes with the ids of their content.  Either may be added again."""
         for file_id, same_id in groupby(files, attrgetter("file_id")):
             for rank, candidate in enumerate(same_id):
                 self._files[file_id, rank] = candidate
                 self._names.note(candidate)
         for content, recipe in recipes:
-            self._recipes[recipe.extents, content] = content, recipe
             self._is_recipe[content] = True
+            if isinstance(recipe, TreeRecipe):
+                for found in recipe.lists:
+                    self._lists[found.extents] = content, found
+                continue
+            self._recipes[recipe.extents, content] = content, recipe
             if not self._knew(content):
                 self._new_lists[recipe.extents] = recipe.extents
 
@@ -211,9 +227,12 @@ class Catalog:
     def compose(self, extents: int) -> None:
         """Work out the composed files of one extent list, and mark the content that needs no name of its own."""
         recipes = self._recipes_of(extents)
-        contents = (self._files.get((content, 0)) for content in _contents(recipes))
-        digests = {file.file_id: file.digest for file in contents if file is not None and file.whole}
-        (composition,) = compositions(recipes, digests)
+        if is_tree := self.is_tree(extents):
+            composition = tree_composition(recipes, self._digest_of_tree(extents))
+        else:
+            contents = (self._files.get((content, 0)) for content in _contents(recipes))
+            digests = {file.file_id: file.digest for file in contents if file is not None and file.whole}
+            (composition,) = compositions(recipes, digests)
         if all(self._knew(file.content) for file in composition.files):
             return
 
@@ -223,11 +242,75 @@ class Catalog:
             if not file.shortage:
                 self._is_nameless[file.content] = True
         for content, page in composition.pages:
-            self._is_nameless[content] = True
-            for row in page.rows:
-                self._shown[row.content] = max(row.length, self._shown.get(row.content) or 0)
-                if row.nameless:
-                    self._is_nameless[row.content] = True
+            self._note_rows(content, page.rows)
+        if is_tree and not all(file.shortage for file in composition.files):
+            self._note_tree(extents)
+
+    def _note_rows(self, recipe: FileId, rows: Sequence[RecipeRow]) -> None:
+        self._is_nameless[recipe] = True
+        for row in rows:
+            self._shown[row.content] = max(row.length, self._shown.get(row.content) or 0)
+            if row.nameless:
+                self._is_nameless[row.content] = True
+
+    # ---- trees
+
+    def is_tree(self, extents: int) -> bool:
+        """Whether the files that show this list have it as the root of a tree."""
+        return any(not recipe.count for recipe in self._recipes_of(extents).values())
+
+    def tree_list(self, extents: int) -> tuple[FileId, RecipeList] | None:
+        """A list of a tree, with the id of its recipe.  Its rows say which content gets no name."""
+        if (stored := self._lists.get(extents)) is None:
+            return None
+        content, found = stored
+        return content, evolve(found, rows=self._with_nameless(found.rows))
+
+    def has_passed(self, step: Pass, extents: int) -> bool:
+        return bool(self._passed.get((step, extents)))
+
+    def note_passed(self, step: Pass, extents: int) -> None:
+        """Note that a step is done with a list and all below it.  Many versions of a file share most lists."""
+        self._passed[step, extents] = True
+
+    def _digest_of_tree(self, extents: int, height: int | None = None) -> bytes | str:
+        """The digest of a list of a tree, or why it is not whole.  ``height`` is None for a root."""
+        stored = self._lists.get(extents)
+        if stored is None or height not in (None, stored[1].height):
+            return f"the recipe of some of its parts is missing: {extents:016x}"
+        if (known := self._digests.get(extents)) is not None:
+            return known
+
+        found = stored[1]
+        digest = first_digest(found.height)
+        for row in found.rows:
+            is_list = found.height > 1
+            shown = self._digest_of_tree(row.content, found.height - 1) if is_list else self._digest_of(row.content)
+            if isinstance(shown, str):
+                self._digests[extents] = shown
+                return shown
+            digest = extended_digest(digest, shown, row.offset, row.length)
+        self._digests[extents] = digest
+        return digest
+
+    def _digest_of(self, content: FileId) -> bytes | str:
+        if content == HOLE:
+            return NO_DIGEST
+        file = self._files.get((content, 0))
+        return file.digest if file is not None and file.whole else f"one of its parts is not whole: {content:016x}"
+
+    def _note_tree(self, extents: int) -> None:
+        stored = self._lists.get(extents)
+        if stored is None or self.has_passed(Pass.NOTED, extents):
+            return
+        content, found = stored
+        self._note_rows(content, found.rows if found.height == 1 else ())
+        for row in found.rows if found.height > 1 else ():
+            self._note_tree(row.content)
+        self.note_passed(Pass.NOTED, extents)
+
+    def _with_nameless(self, rows: Sequence[RecipeRow]) -> tuple[RecipeRow, ...]:
+        return tuple(evolve(row, nameless=bool(self._is_nameless.get(row.content))) for row in rows)
 
     # ---- what is to be recorded
 
@@ -251,13 +334,12 @@ class Catalog:
         """Yield the composed files that are to be recorded, by extent list.  Their rows say which content got no
         name."""
         for composition in self._compositions.values():
-            pages = []
-            for content, page in composition.pages:
-                rows = tuple(evolve(row, nameless=bool(self._is_nameless.get(row.content))) for row in page.rows)
-                pages.append((content, evolve(page, rows=rows)))
+            pages = [
+                (content, evolve(page, rows=self._with_nameless(page.rows))) for content, page in composition.pages
+            ]
             namings = [self._names.name_of(file.candidate) for file in composition.files]
             yield ComposedFiles(evolve(composition, pages=tuple(pages)), namings)
 
 
 def _contents(recipes: dict[FileId, Recipe]) -> list[FileId]:
-    return sorted({row.content for recipe in recipes.values() for row in recipe.rows})
+    return sorted({row.content for recipe in recipes.values() for row in recipe.rows} - {HOLE})

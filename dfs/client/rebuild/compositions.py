@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 
 from dfs.client.rebuild.recovery import Candidate
 from dfs.protocol.messages import Recipe, RecipeRow
-from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
+from dfs.protocol.values import HOLE, NO_DIGEST, FileId, extended_digest
 
 type Stored = tuple[FileId, Recipe]
 """A recipe with the id of the content that holds it."""
@@ -66,9 +66,9 @@ def _compose(stored: list[Stored], digests: Mapping[FileId, bytes]) -> Compositi
 
     sums = [NO_DIGEST]  # the digest of a file by the number of its rows
     for row in rows:
-        if row.content not in digests:
+        if (digest := NO_DIGEST if row.content == HOLE else digests.get(row.content)) is None:
             break
-        sums.append(extended_digest(sums[-1], digests[row.content], row.offset, row.length))
+        sums.append(extended_digest(sums[-1], digest, row.offset, row.length))
 
     def shortage(recipe: Recipe) -> str:
         if recipe.count > len(rows):
@@ -77,16 +77,33 @@ def _compose(stored: list[Stored], digests: Mapping[FileId, bytes]) -> Compositi
             return f"its part {len(sums)} is not whole: {rows[len(sums) - 1].content:016x}"
         return "" if sums[recipe.count] == recipe.file.digest else "its parts do not give its digest"
 
-    # Of each name, keep the newest whole state and the newest incomplete one.
-    files = [ComposedFile(content, recipe, shortage(recipe)) for content, recipe in stored]
-    latest = {file.recipe.file.file_id: file for file in files}  # a rename stores another recipe of the same version
-    files.sort(key=lambda file: file.recipe.file.file_id)
-    states = {(file.recipe.file.name, bool(file.shortage)): file for file in files}
-    chosen = tuple(file for file in states.values() if latest[file.recipe.file.file_id] is file)
-
+    chosen = _newest([ComposedFile(content, recipe, shortage(recipe)) for content, recipe in stored])
     needed = max((file.recipe.count for file in chosen if not file.shortage), default=0)
     cut = [(content, evolve(page, rows=page.rows[: max(0, needed - page.first_row)])) for content, page in pages]
     return Composition(tuple(each for each in cut if each[1].rows), chosen)
+
+
+def tree_composition(recipes: Mapping[FileId, Recipe], digest: bytes | str) -> Composition:
+    """The composition of the files that show one tree.
+
+    :param digest: of the tree, or why it is not whole.
+    """
+
+    def shortage(recipe: Recipe) -> str:
+        if isinstance(digest, str):
+            return digest
+        return "" if digest == recipe.file.digest else "its parts do not give its digest"
+
+    files = [ComposedFile(content, recipe, shortage(recipe)) for content, recipe in sorted(recipes.items())]
+    return Composition((), _newest(files))
+
+
+def _newest(files: list[ComposedFile]) -> tuple[ComposedFile, ...]:
+    """Of each name, the newest whole state and the newest incomplete one.  The files come in the order of recipes."""
+    latest = {file.recipe.file.file_id: file for file in files}  # a rename stores another recipe of the same version
+    by_id = sorted(files, key=lambda file: file.recipe.file.file_id)
+    states = {(file.recipe.file.name, bool(file.shortage)): file for file in by_id}
+    return tuple(file for file in states.values() if latest[file.recipe.file.file_id] is file)
 
 
 def _end(recipe: Recipe) -> int:

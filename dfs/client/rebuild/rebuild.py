@@ -20,7 +20,7 @@ from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred
 
 from dfs.client.errors import DFSError, FileExists, Unavailable, WrongCluster
-from dfs.client.rebuild.catalog import Catalog, ComposedFiles, PlainFile
+from dfs.client.rebuild.catalog import Catalog, ComposedFiles, Pass, PlainFile
 from dfs.client.rebuild.comparison import ComparedFile, RecordedFile, compared_files
 from dfs.client.rebuild.compositions import ComposedFile
 from dfs.client.rebuild.recovery import MAX_REPORTED, Candidate, Finding, Verdict, lost_name, shortage
@@ -56,13 +56,15 @@ from dfs.protocol.messages import (
     RecipePage,
     Recovered,
     RecoverFile,
+    RecoverList,
     RecoverRecipe,
     Redundancy,
     Status,
+    TreeRecipe,
 )
 from dfs.protocol.messages.forks import MAX_FORKS, has_own_changes, is_news
-from dfs.protocol.messages.recipes import recipe_codec
-from dfs.protocol.values import MIN_CHUNK_SIZE, FileId, Generation, PartKey, Purpose, label_name, parse_label_name
+from dfs.protocol.messages.recipes import decode_recipe, owner_of
+from dfs.protocol.values import HOLE, MIN_CHUNK_SIZE, FileId, Generation, PartKey, Purpose, label_name, parse_label_name
 from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.interfaces import Runtime
 
@@ -377,6 +379,33 @@ class Rebuild:
 
     async def _read_older_rows(self, metadata: LeaderCaller, catalog: Catalog, extents: int) -> None:
         """Add to the catalog the older recipes and content that the new recipes of an extent list build on."""
+        if await self._executor.run(catalog.is_tree, extents):
+            await self._read_older_lists(metadata, catalog, extents)
+            return
+        await self._read_kept_recipes(metadata, catalog, extents)
+        for file_id in await self._executor.run(catalog.lacking_content, extents):
+            await self._read_file(catalog, file_id)
+
+    async def _read_older_lists(self, metadata: LeaderCaller, catalog: Catalog, extents: int) -> None:
+        """Do the same for a list of a tree, and for all below it."""
+        if await self._executor.run(catalog.has_passed, Pass.READ, extents):
+            return
+        await self._executor.run(catalog.note_passed, Pass.READ, extents)
+        if await self._executor.run(catalog.tree_list, extents) is None:
+            await self._read_kept_recipes(metadata, catalog, extents)
+        if (stored := await self._executor.run(catalog.tree_list, extents)) is None:
+            return
+
+        shown = list(dict.fromkeys(row.content for row in stored[1].rows if row.content != HOLE))
+        if stored[1].height > 1:
+            for lower in shown:
+                await self._read_older_lists(metadata, catalog, lower)
+            return
+        for file_id in await self._executor.run(catalog.lacking, shown):
+            await self._read_file(catalog, file_id)
+
+    async def _read_kept_recipes(self, metadata: LeaderCaller, catalog: Catalog, extents: int) -> None:
+        """Add the recipes that the metadata keeps for a list to the catalog."""
         first_row: int | None = 0
         while first_row is not None:
             page = await self._ask_leader(metadata, ListRecipes(extents, first_row))
@@ -385,8 +414,6 @@ class Rebuild:
             for file_id in await self._executor.run(catalog.lacking, page.contents):
                 await self._read_file(catalog, file_id)
             first_row = page.next_row
-        for file_id in await self._executor.run(catalog.lacking_content, extents):
-            await self._read_file(catalog, file_id)
 
     def _footers_of(self, file_id: int) -> AsyncIterator[Footers]:
         return self._lists.footers(range(file_id, file_id + 1))
@@ -429,14 +456,15 @@ class Rebuild:
         await self._executor.run(catalog.add, footers.files, recipes)
         self._found += sum(not self._known(file.file_id) for file in footers.files)
 
-    async def _read_recipe(self, replicas: Sequence[tuple[Server, DescribedReplica]]) -> Recipe | None:
+    async def _read_recipe(self, replicas: Sequence[tuple[Server, DescribedReplica]]) -> Recipe | TreeRecipe | None:
         """Read a recipe from the first replica that is sound.  It counts only if it matches that replica's label."""
         for server, replica in replicas:
             try:
-                recipe = recipe_codec.decode(await self._lists.read(server, replica.held))
+                recipe = decode_recipe(await self._lists.read(server, replica.held))
             except DFSError, Malformed:
                 continue  # if no other replica does, its file is reported as incomplete
-            expected = label_name(recipe.file.name, PartKey(recipe.file.file_id, 0, sha256=replica.held.sha256))
+            name, file_id = owner_of(recipe)
+            expected = label_name(name, PartKey(file_id, 0, sha256=replica.held.sha256))
             if replica.description is not None and replica.description.label.name == expected:
                 return recipe
         return None
@@ -462,7 +490,7 @@ class Rebuild:
             self._progress.report("files recorded", done, max(done, self._found))
 
         async for lists in self._pages(catalog.composed_files(), PARALLEL_FILES):
-            await gather(self._runtime.reactor, (self._recover_list(metadata, each) for each in lists))
+            await gather(self._runtime.reactor, (self._recover_list(metadata, catalog, each) for each in lists))
 
     async def _still_held(self, files: Sequence[PlainFile]) -> Sequence[PlainFile]:
         """Check these files against the indexes again: drop those that are gone, and mark those that have lost chunks.
@@ -511,11 +539,13 @@ class Rebuild:
             self.report.bytes += finding.size
         self._show(finding)
 
-    async def _recover_list(self, metadata: LeaderCaller, composed: ComposedFiles) -> None:
+    async def _recover_list(self, metadata: LeaderCaller, catalog: Catalog, composed: ComposedFiles) -> None:
         """Recover the files of a composition, each after the extent rows that it uses."""
         pages = list(reversed(composed.composition.pages))
 
         async def record(file: ComposedFile, name: str) -> bool:
+            if not file.recipe.count:
+                await self._recover_tree(metadata, catalog, file.recipe.file.file_id, file.recipe.extents)
             while pages and pages[-1][1].first_row < file.recipe.count:
                 await self._ask_leader(metadata, RecoverRecipe(*pages[-1], ""))
                 pages.pop()
@@ -527,6 +557,16 @@ class Rebuild:
                 self._count(Finding(Verdict.INCOMPLETE, own.file_id, own.name, own.size, file.shortage))
             else:
                 self._count(await self._name(own, *naming, partial(record, file)))
+
+    async def _recover_tree(self, metadata: LeaderCaller, catalog: Catalog, file_id: FileId, extents: int) -> None:
+        """Record a list of a whole file's tree, after the lists below it."""
+        if await self._executor.run(catalog.has_passed, Pass.RECORDED, extents):
+            return
+        content, found = await self._executor.run(catalog.tree_list, extents)
+        for row in found.rows if found.height > 1 else ():
+            await self._recover_tree(metadata, catalog, file_id, row.content)
+        await self._ask_leader(metadata, RecoverList(content, file_id, found))
+        await self._executor.run(catalog.note_passed, Pass.RECORDED, extents)
 
     async def _recover(self, metadata: LeaderCaller, file: PlainFile) -> Finding:
         """Record one file, under its own name or else under its ``lost_name``."""

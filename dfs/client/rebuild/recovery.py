@@ -41,6 +41,7 @@ from dfs.protocol.values import (
     MAX_NAME,
     MIN_CHUNK_SIZE,
     NO_DIGEST,
+    PATCH_PART,
     PIECE,
     Description,
     FileId,
@@ -327,7 +328,11 @@ class Names:
         """The name under which to recover a file, and the reason if that is not its own."""
         if not candidate.name:
             return lost_name(candidate), "no replica names it (stored by an older version); its end is taken on trust"
-        if (part := candidate.part) is not None:
+        if (part := candidate.part) is not None and part.number == PATCH_PART:
+            return lost_name(
+                candidate
+            ), f"the bytes that an edit wrote into {part.owner:016x}; no whole file shows them"
+        if part is not None:
             return lost_name(candidate), f"part {part.number} of upload {part.owner:016x}; no whole file shows it"
         newest = self._newest.get(candidate.name) or candidate.file_id
         if newest > candidate.file_id:

@@ -483,7 +483,9 @@ def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[Begun
 
 
 def _upload_bytes(part: SmallUpload) -> int:
-    return len(part.upload.name) * 4 + 16 + length_of(part.upload.properties)
+    spec = part.upload.spec
+    ranges = spec.patch.ranges if spec and spec.patch else ()
+    return len(part.upload.name) * 4 + 16 + length_of(part.upload.properties) + 20 * len(ranges)
 
 
 def _coded_bytes(part: CodedUpload) -> int:

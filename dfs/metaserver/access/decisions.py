@@ -9,7 +9,7 @@ from attrs import frozen
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.access import public
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import folders, history, queries, schema
+from dfs.metaserver.tables import extents, folders, history, queries, schema
 from dfs.metaserver.tables.reach import Reach, tagged
 from dfs.metaserver.tables.records import NEVER, FileRecord, FileState
 from dfs.protocol.errors import FileNotFound, HistoryGone, PermissionDenied
@@ -254,7 +254,7 @@ def _by_content(store: IKeyValueStore, name: str, content: int, actions: int) ->
     """
     file = schema.FILES.get(store, queries.named(store, name) or 0)
     if file is not None and file.extents and file.size:
-        first = queries.extent(store, file.extents, 0)
+        first = next(extents.pieces(extents.reader(store), file.extents))
         is_whole = min(first.length, file.size) == queries.readable_file(store, content).size
         if first.content == content and (is_whole or actions != GET):
             return tagged(name, file.properties)

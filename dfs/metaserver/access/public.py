@@ -20,6 +20,7 @@ REQUESTS = frozenset((
     m.CommitFile, m.AbortUpload, m.ComposeFile, m.GetRecipe, m.DeleteFile, m.DeleteFiles,
     m.BeginMultipart, m.CopyPart, m.CompleteMultipart, m.AbortMultipart, m.ListParts,
     m.CommitShards, m.FinishCodedUploads, m.StoreFiles, m.StoreChunk,
+    m.PlanEdit, m.GetPatched,
     m.GetPolicy,  # how many copies an upload is to have
 ))  # fmt: skip
 

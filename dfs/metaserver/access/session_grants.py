@@ -120,7 +120,7 @@ class SessionGrants:
 
         match answer:
             case m.ExtentPage():
-                return m.ExtentPage(tuple(map(listed_extent, answer.extents, limits, strict=False)))
+                return evolve(answer, extents=tuple(map(listed_extent, answer.extents, limits, strict=False)))
             case m.ChunkPage():
                 return evolve(answer, chunks=granted(answer.chunks, request.file_id, next(limits)))
             case m.FilesOpened():
@@ -136,7 +136,7 @@ class SessionGrants:
 def _range_shown(extent: m.Extent) -> GrantedRange | None:
     """The range of its content that an extent shows, or None if that is all of it."""
     content = extent.content
-    if extent.length == content.size:
+    if extent.length == content.size or extent.is_hole:
         return None
     end = extent.offset + extent.length
     return GrantedRange(extent.offset, NO_END if end == content.size else end, content.chunk_size)

@@ -11,7 +11,7 @@ from dfs.metaserver.apply.table import is_change
 from dfs.metaserver.tables.audit import CODEC
 from dfs.metaserver.tables.schema import AUDIT
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.messages import BeginRebuild, FileInfo, RecoverFile, RecoverRecipe
+from dfs.protocol.messages import BeginRebuild, FileInfo, RecoverFile, RecoverList, RecoverRecipe
 from dfs.protocol.messages.audit import MAX_AUDITED_NAMES, AuditedChange, AuditedName, Effect, GapCause
 
 TRIM_STEP = 4096
@@ -49,7 +49,7 @@ def pass_over(state: Transaction, command: Command) -> None:
     head = state.head
     if not head.audit_end:  # the first row will tell of the gap
         return
-    if isinstance(command, SkipIds | BeginRebuild | RecoverFile | RecoverRecipe):
+    if isinstance(command, SkipIds | BeginRebuild | RecoverFile | RecoverRecipe | RecoverList):
         head.audit_gap = GapCause.RECOVERY
     elif not head.audit_gap and (state.audited or is_change(command)):
         head.audit_gap = GapCause.NOT_RECORDED

@@ -835,6 +835,7 @@ class CompleteMultipart(messages.CompleteMultipart):
     """The CompleteMultipart request, with the wall time of its arrival."""
 
     wall_ms: U64
+    is_edit: Annotated[bool, Since(LEVEL_11)] = False  # declared again, so that it stays the last argument
 
 
 @record

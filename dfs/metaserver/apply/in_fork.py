@@ -24,6 +24,7 @@ _SERVERS = (
 _RECOVERY = (
     c.BeginHistory, c.BeginRun, c.SkipIds, c.RaiseIncarnation, m.ReportWitness, m.BeginRebuild, m.RecoverFile,
     m.RecoverRecipe,
+    m.RecoverList,
 )  # fmt: skip
 _BOOKKEEPING = (
     c.AdvanceTime, c.SetClock, c.NoteEvent, m.RecordSpace, c.SetTrashTime, c.ReplaceKey, c.ContinueRename, c.CountNames,

@@ -15,6 +15,8 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import merges, multipart, schema
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages.recipes import RECIPE_ROWS
 from dfs.protocol.messages.rights import GET
 from dfs.protocol.rights.evaluation import Principal
@@ -59,9 +61,22 @@ class MultipartRequests:
         self._leading()
         return await self._database.read(multipart.locate_part, request)
 
-    async def get_recipe(self, request: m.GetRecipe) -> m.Recipe | m.Done:
+    async def get_recipe(self, peer: PeerInfo, request: m.GetRecipe) -> m.Recipe | m.TreeRecipe | m.Done:
         self._leading()
-        return await self._database.read(multipart.next_recipe, request.name)
+        recipe = await self._database.read(multipart.next_recipe, request.name, request.version)
+        return m.Done() if isinstance(recipe, m.TreeRecipe) and peer.level < LEVEL_11 else recipe
+
+    async def plan_edit(self, request: m.PlanEdit) -> m.EditPlan:
+        """Plan an edit.  Raises UnknownRequest while a member cannot apply one, and PreconditionFailed."""
+        await self._leading().feature_level.require(LEVEL_11)
+        if not request.version:
+            return m.EditPlan((), False)
+        leader = self._leading()
+        return await self._database.read(merges.edit_plan, request, _writable(leader), leader.states())
+
+    async def get_patched(self, request: m.GetPatched) -> m.FileInfo:
+        self._leading()
+        return await self._database.read(multipart.patched, request)
 
     async def plan_merge(self, request: m.PlanMerge, user: Principal) -> m.MergePlan | m.Done:
         """Plan a merge, if the writer may read the file."""
@@ -79,6 +94,10 @@ class MultipartRequests:
         return await self._database.read(_recipes_of_list, request.extents, request.first_row)
 
     async def recover_recipe(self, request: m.RecoverRecipe) -> m.Recovered:
+        self._leading()
+        return m.Recovered((await self._database.propose(request, Changed)).count > 0)
+
+    async def recover_list(self, request: m.RecoverList) -> m.Recovered:
         self._leading()
         return m.Recovered((await self._database.propose(request, Changed)).count > 0)
 

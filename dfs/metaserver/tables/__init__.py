@@ -11,7 +11,8 @@
     folders       reading settings, usage and renames
     expiry        reading rules of expiry; which files are too old
     multipart     reading multipart uploads, parts and recipes
-    merges        which pieces of a file its next append merges
+    extents       the pieces of a flat list or of a tree
+    merges        which pieces of a file its next append or edit merges
     survival      how many lost disks and machines stored bytes survive
     audit         reading the audit log of changes
     accounts      users and their keys in memory

@@ -5,14 +5,16 @@ from bisect import bisect_right
 
 from attrs import astuple
 
+from dfs.codec.record import evolve
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
+from dfs.metaserver.tables import extents as lists
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.paging import PAGE_BYTES
 from dfs.metaserver.tables.queries import MAX_PAGE, ROW_BYTES
-from dfs.metaserver.tables.records import FileState, MultipartRecord, PartRecord
+from dfs.metaserver.tables.records import ExtentRecord, FileState, MultipartRecord, PartRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, PreconditionFailed, UploadGone
-from dfs.protocol.messages.recipes import RECIPE_ROWS, recipe_codec
+from dfs.protocol.messages.recipes import RECIPE_ROWS, encode_recipe, owner_of
 from dfs.protocol.values import FileId, PartKey, length_of, with_checksums
 
 RECIPE_FIELDS = 9
@@ -106,15 +108,26 @@ def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
     return m.PartRange(start, length, extents.parts, checksums)
 
 
-def next_recipe(store: IKeyValueStore, name: str) -> m.Recipe | m.Done:
+def patched(store: IKeyValueStore, request: m.GetPatched) -> m.FileInfo:
+    """The version that a patch has made.  Raises PreconditionFailed if that has ended already."""
+    patch = schema.FILES.get(store, request.patch)
+    file_id = patch.past.patched if patch is not None and patch.name == request.name else 0
+    if (file := schema.FILES.get(store, file_id)) is None:
+        raise PreconditionFailed(f"{request.name!r} was replaced again meanwhile")
+    return evolve(queries.describe(file_id, file, file.name == request.name), name=request.name)
+
+
+def next_recipe(store: IKeyValueStore, name: str, version: int = 0) -> m.Recipe | m.TreeRecipe | m.Done:
     """Answer a GetRecipe request: the next recipe (a copy of a composed file's extents) to store on chunk servers, or
     Done if none is missing.  Raises FileNotFound.
     """
-    file_id = queries.get_file(store, name, None).file_id
+    file_id = version or queries.get_file(store, name, None).file_id
     recipe = _recipe(store, file_id, None)
+    if recipe is None or owner_of(recipe)[0] != name:
+        return m.Done()
     stored = store.get(schema.PARTS.key(file_id, 0))
     is_named = stored and queries.readable_file(store, schema.PARTS.codec.decode(stored).content).name == name
-    return m.Done() if recipe is None or (is_named and not recipe.rows) else recipe
+    return m.Done() if is_named and isinstance(recipe, m.Recipe) and not recipe.rows else recipe
 
 
 def check_recipe(store: IKeyValueStore, name: str, key: PartKey) -> None:
@@ -122,15 +135,19 @@ def check_recipe(store: IKeyValueStore, name: str, key: PartKey) -> None:
     FileNotFound, PreconditionFailed.
     """
     recipe = _recipe(store, key.owner, key.first_row)
-    if recipe is None or recipe.file.name != name:
+    if recipe is None or owner_of(recipe)[0] != name:
         raise FileNotFound(f"there is no file with id {key.owner}")
-    if hashlib.sha256(recipe_codec.encode(recipe)).digest() != key.sha256:
+    is_tree = isinstance(recipe, m.TreeRecipe) or not recipe.count
+    last_place = recipe.last_place if isinstance(recipe, m.TreeRecipe) else 0
+    if hashlib.sha256(encode_recipe(recipe)).digest() != key.sha256 or (is_tree and key.first_row != last_place):
         raise PreconditionFailed(f"this is not the present recipe of {name!r}")
 
 
-def _recipe(store: IKeyValueStore, file_id: int, first_row: int | None) -> m.Recipe | None:
+def _recipe(store: IKeyValueStore, file_id: int, first_row: int | None) -> m.Recipe | m.TreeRecipe | None:
     """
     A file's recipe from ``first_row`` on, or from the first row that no stored recipe has.  None for a plain file.
+
+    A tree first needs the recipes of its lists, and then one that only names its root.
     """
     file = queries.readable_file(store, file_id)
     info = m.FileInfo(*astuple(queries.describe(file_id, file, True), recurse=False)[:RECIPE_FIELDS])
@@ -138,11 +155,28 @@ def _recipe(store: IKeyValueStore, file_id: int, first_row: int | None) -> m.Rec
     if not list_id:
         return None
     extents = queries.extent_list(store, list_id)
+    if extents.height:
+        return m.Recipe(info, list_id, 0, 0, 0, ()) if extents.recorded else _tree_recipe(store, info, list_id)
+
     count = bisect_right(range(extents.rows), info.size, key=lambda row: queries.extent(store, list_id, row).end)
     first = min(extents.recorded if first_row is None else first_row, count)
-    rows = []
-    for number in range(first, min(count, first + RECIPE_ROWS)):
-        row = queries.extent(store, list_id, number)
-        nameless = queries.readable_file(store, row.content).state is FileState.CONTENT
-        rows.append(m.RecipeRow(FileId(row.content), row.offset, row.length, row.part, nameless))
-    return m.Recipe(info, list_id, extents.parts, count, first, tuple(rows))
+    rows = (queries.extent(store, list_id, number) for number in range(first, min(count, first + RECIPE_ROWS)))
+    return m.Recipe(info, list_id, extents.parts, count, first, tuple(_recipe_row(store, row) for row in rows))
+
+
+def _tree_recipe(store: IKeyValueStore, info: m.FileInfo, root: int) -> m.TreeRecipe:
+    get = lists.reader(store)
+    unrecorded = lists.unrecorded(get, root)
+    found = (
+        m.RecipeList(
+            extents, head.height, tuple(_recipe_row(store, row) for row in lists.rows(get, extents, head.rows))
+        )
+        for _, extents, head in unrecorded
+    )
+    return m.TreeRecipe(info.name, info.file_id, info.replication, unrecorded[-1][0], tuple(found))
+
+
+def _recipe_row(store: IKeyValueStore, row: ExtentRecord) -> m.RecipeRow:
+    content = schema.FILES.get(store, row.content)  # a hole and a list have none
+    nameless = content is not None and content.state is FileState.CONTENT
+    return m.RecipeRow(FileId(row.content), row.offset, row.length, row.part, nameless)

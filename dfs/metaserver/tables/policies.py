@@ -8,10 +8,11 @@ shows them, which the reference counts prove.  So bytes may be safer than needed
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import islice
 
 from attrs import evolve
 
-from dfs.metaserver.tables import schema
+from dfs.metaserver.tables import extents, schema
 from dfs.metaserver.tables.records import MAX_FOLLOWED, FileRecord, FileState
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import FolderPolicy
@@ -112,6 +113,8 @@ class Policies:
         fleeting = stand_in.extents if stand_in is not None and self.is_fleeting(stand_in) else 0
         if not file.extents:
             return references == (state.extent_list(fleeting).holders == 1 if fleeting else 0)
+        if state.extent_list(file.extents).has_branches:  # other trees may have the list that refers to the content
+            return False
         holders = state.extent_list(file.extents).holders - (fleeting == file.extents)
         return content.state is FileState.CONTENT and references == holders == 1
 
@@ -128,17 +131,17 @@ class Policies:
 
 
 def contents(state: Transaction, file: FileRecord, first_row: int, limit: int) -> Iterator[int]:
-    """The ids of the content that some rows of a composed file show."""
-    for number in range(first_row, first_row + limit):
-        row = state.extent(file.extents, number)
-        if row is None or row.end - row.length >= file.size:
+    """The ids of the content that some pieces of a composed file show.  That of a hole is HOLE."""
+    for row in islice(extents.pieces_from(state.get, file.extents, first_row), limit):
+        if row.end - row.length >= file.size:
             return
         yield row.content
 
 
 def scheme_of(state: Transaction, file_id: int, file: FileRecord) -> Scheme:
     """How the first bytes of a file are stored."""
-    for content_id in contents(state, file, 0, 1) if file.extents else ():
+    if file.extents:
+        content_id = next(filter(None, contents(state, file, 0, 3)), file_id)  # a hole is not stored
         file_id = content_id
         file = state.file(content_id) or file
     chunk = state.chunk(file_id, 0)

@@ -2,13 +2,12 @@
 Those of clients run after a read index, so they are linearizable.
 """
 
-from bisect import bisect_right
 from collections.abc import Container
 from typing import Protocol
 
 from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import schema
+from dfs.metaserver.tables import extents, schema
 from dfs.metaserver.tables.name_row import copied_file
 from dfs.metaserver.tables.paging import NO_LIMIT, PageBudget, TimeLimit
 from dfs.metaserver.tables.paging import PAGE_BYTES as PAGE_BYTES
@@ -43,7 +42,17 @@ from dfs.protocol.messages import (
     Stripe,
 )
 from dfs.protocol.redundancy import FIRST_SHARD, Scheme, chunk_of, is_shard
-from dfs.protocol.values import FileId, Generation, NodeState, check_name, chunk_id, length_of
+from dfs.protocol.values import (
+    CHUNK_SIZE,
+    HOLE,
+    NO_DIGEST,
+    FileId,
+    Generation,
+    NodeState,
+    check_name,
+    chunk_id,
+    length_of,
+)
 
 MAX_PAGE = 1000
 SCAN_NAMES = 128
@@ -54,6 +63,8 @@ AFTER_ALL = b"\xff"
 """No name has this byte, which is greater than each that one has: a page after ``reports/`` and this is after all names
 below ``reports/``."""
 ROW_BYTES = 224  # of a row besides its names, at most
+
+NO_CONTENT = FileInfo("", HOLE, 0, NO_DIGEST, 0, CHUNK_SIZE, 0, 0)  # of a hole
 
 type Key = tuple[int, int]  # of a chunk: file id, index
 
@@ -205,6 +216,7 @@ def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> F
         past.origin,
         past.origin_digest,
         file.restored_ms,
+        file.holes,
     )
 
 
@@ -278,28 +290,27 @@ def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -
     file = readable_file(store, file_id)
     if not file.extents:
         raise BadRequest("this file has chunks of its own")
-    rows = range(extent_list(store, file.extents).rows)
-    low = bisect_right(rows, offset, key=lambda row: extent(store, file.extents, row).end)
     found: list[Extent] = []
+    contents: dict[int, FileInfo] = {HOLE: NO_CONTENT}
     size = 0
-    while offset < file.size and len(found) < limit and size <= PAGE_BYTES:
-        row = extent(store, file.extents, low)
-        content = schema.FILES.get(store, row.content)
-        assert content is not None
+    for row in extents.pieces(extents.reader(store), file.extents, offset):
+        if offset >= file.size:
+            break
+        if (content := contents.get(row.content)) is None:
+            content = contents[row.content] = describe(row.content, readable_file(store, row.content))
         skip = offset - (row.end - row.length)
         length = min(row.length - skip, file.size - offset)
-        found.append(Extent(offset, length, row.offset + skip, describe(row.content, content)))
+        found.append(Extent(offset, length, row.offset + skip, content))
         size += len(content.name.encode()) + ROW_BYTES
         offset += length
-        low += 1
-    return ExtentPage(tuple(found))
+        if len(found) == limit or size > PAGE_BYTES:
+            break
+    return ExtentPage(tuple(found), bool(extent_list(store, file.extents).height))
 
 
 def whole_extent(store: IKeyValueStore, file_id: int, offset: int) -> Extent:
     """The extent of a composed file that includes the byte at ``offset``, from its beginning.  Raises FileNotFound."""
-    file = readable_file(store, file_id)
-    rows = range(extent_list(store, file.extents).rows)
-    row = extent(store, file.extents, bisect_right(rows, offset, key=lambda at: extent(store, file.extents, at).end))
+    row = next(extents.pieces(extents.reader(store), readable_file(store, file_id).extents, offset))
     return list_extents(store, file_id, row.end - row.length, 1).extents[0]
 
 
@@ -311,21 +322,21 @@ def readable_file(store: IKeyValueStore, file_id: int) -> FileRecord:
     return file
 
 
-def extent_list(store: IKeyValueStore, extents: int) -> ExtentList:
-    raw = store.get(schema.EXTENT_LISTS.key(extents))
+def extent_list(store: IKeyValueStore, list_id: int) -> ExtentList:
+    raw = store.get(schema.EXTENT_LISTS.key(list_id))
     assert raw is not None
     return schema.EXTENT_LISTS.codec.decode(raw)
 
 
-def extent(store: IKeyValueStore, extents: int, row: int) -> ExtentRecord:
-    raw = store.get(schema.EXTENTS.key(extents, row))
+def extent(store: IKeyValueStore, list_id: int, row: int) -> ExtentRecord:
+    raw = store.get(schema.EXTENTS.key(list_id, row))
     assert raw is not None
     return schema.EXTENTS.codec.decode(raw)
 
 
 def ended_lists(store: IKeyValueStore, limit: int) -> list[int]:
     """The ids of up to ``limit`` extent lists that no file uses any more, and that wait to be removed."""
-    return [extents for extents, _ in schema.ENDED_LISTS.page(store, limit)]
+    return [list_id for list_id, _ in schema.ENDED_LISTS.page(store, limit)]
 
 
 def next_in_trash(store: IKeyValueStore, limit: int, after: tuple[int, int] = (0, 0)) -> list[tuple[int, FileRecord]]:

@@ -112,6 +112,7 @@ class History:
     aged_from: Annotated[U64 | None, Since(LEVEL_6)] = None
     former_age_ms: Annotated[U64 | None, Since(LEVEL_6)] = None
     is_fleeting: Annotated[bool, Since(LEVEL_11)] = False
+    patched: Annotated[U64, Since(LEVEL_11)] = 0  # of content that came with a patch: the version that it has made
 
 
 _NO_HISTORY = History()
@@ -143,6 +144,7 @@ class FileRecord:
     since: Annotated[U64, Since(LEVEL_5)] = 0
     history: Annotated[History | None, Since(LEVEL_5)] = None
     restored_ms: Annotated[U64, Since(LEVEL_6)] = 0
+    holes: Annotated[U64, Since(LEVEL_11)] = 0  # bytes
 
     @property
     def state(self) -> FileState:
@@ -359,6 +361,8 @@ class RemovalRecord:
 class ExtentRecord:
     """A row of an extent list: ``length`` bytes of the stored file ``content`` from ``offset`` on.  It ends at the byte
     ``end`` of the list.
+
+    ``content`` is HOLE for a hole.  In a list with ``has_branches`` it is another list, all of which the row shows.
     """
 
     end: U64
@@ -370,13 +374,28 @@ class ExtentRecord:
 
 @record
 class ExtentList:
-    """The header of an extent list.  ``holders`` counts the files that use it; at 0 it is removed."""
+    """The header of an extent list.  ``holders`` counts the files, parts and rows that use it; at 0 it is removed.
+
+    :ivar height: 0 for a flat list, which may grow.  The lists of a tree never change: its leaves have the height 1,
+        and each row of a higher list refers to a list that is one lower.
+    :ivar pieces: in a tree, the rows of all leaves below it.
+    :ivar digest: in a tree, the digest of a file that shows it.
+    """
 
     holders: U32
     rows: U32
     length: U64
     parts: Annotated[U16, Since(LEVEL_4)] = 0  # of the multipart upload that made it
     recorded: Annotated[U32, Since(LEVEL_4)] = 0  # rows that recipes on chunk servers have
+    height: Annotated[U8, Since(LEVEL_11)] = 0
+    pieces: Annotated[U32, Since(LEVEL_11)] = 0
+    holes: Annotated[U64, Since(LEVEL_11)] = 0  # bytes
+    digest: Annotated[Bytes32, Since(LEVEL_11)] = bytes(32)
+
+    @property
+    def has_branches(self) -> bool:
+        """Whether its rows refer to lists."""
+        return self.height > 1
 
 
 class Keeper(enum.IntEnum):

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
+from dfs.metaserver.tables import extents as lists
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, Standing
@@ -215,10 +216,24 @@ def _shown(
     for section, (rows, holder) in enumerate(sections, 1):
         if not holder or section < first_section:
             continue
-        begin = rows.key(holder, first_row if section == first_section else 0)
-        for row_key, raw in _rows(store, begin, rows.prefix(holder)):
+        first = first_row if section == first_section else 0
+        if holder == extents and queries.extent_list(store, extents).has_branches:
+            yield from (((section, number), content) for number, content in _of_tree(store, rows, extents, first))
+            continue
+        for row_key, raw in _rows(store, rows.key(holder, first), rows.prefix(holder)):
             row = rows.codec.decode(raw)
             is_beyond_file = file and rows is schema.EXTENTS and row.end - row.length >= file.size
             if is_beyond_file:
                 break
             yield (section, schema.place_of(row_key)[1]), row.content
+
+
+def _of_tree(store: IKeyValueStore, rows: Table[Any], root: int, first: int) -> Iterator[tuple[int, int]]:
+    """Yield (number, file id) for the pieces of a tree, or else for its recipes, from the number ``first`` on."""
+    get = lists.reader(store)
+    if rows is schema.EXTENTS:
+        yield from enumerate((piece.content for piece in lists.pieces_from(get, root, first)), first)
+        return
+    for place, extents, head in lists.tree_lists(get, root, lambda place, *_: place >= first):
+        recipe = schema.PARTS.get(store, extents, head.rows - 1)
+        yield place, recipe.content if recipe else 0

@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import Forbidden
+from dfs.client.parts import edits
 from dfs.client.watch import events_of
 from dfs.metaserver.background import housekeeping
 from dfs.metaserver.cluster.feature_level import FeatureLevel
@@ -80,6 +81,7 @@ class DraftTests(SynchronousTestCase):
     def setUp(self):
         self.patch(files, "MAX_UNSHARED", 1000)
         self.patch(files, "MAX_IN_MEMORY", 5000)
+        self.patch(edits, "MAX_MEDIUM", 5000)
         folder = TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = folder.name

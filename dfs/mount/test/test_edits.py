@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client import Properties
 from dfs.client.parts import edits
 from dfs.client.s3_formats.s3_metadata import etag_of
-from dfs.metaserver.tables import schema
+from dfs.metaserver.tables import merges, schema
 from dfs.mount import files
 from dfs.mount.callers import UNKNOWN
 from dfs.mount.inodes import Inodes
@@ -105,6 +105,8 @@ class EditTests(SynchronousTestCase):
     def setUp(self):
         self.patch(files, "MAX_UNSHARED", 1000)
         self.patch(files, "MAX_IN_MEMORY", 5000)
+        self.patch(edits, "MAX_SLICE", 5000)
+        self.patch(files, "MAX_SLICE", 5000)
         folder = TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = folder.name
@@ -150,7 +152,7 @@ class EditTests(SynchronousTestCase):
     async def test_random_changes(self, fs):
         """After any writes, truncations and copies, the file is right, in few pieces, and of at most twice its size."""
         self.patch(files, "MAX_RANGES", 5)
-        self.patch(edits, "MAX_INLINE_PIECES", 8)
+        self.patch(edits, "SWEEPS", SIZE * 10)  # each edit looks for half unused content
         mount, handle = await self.opened(fs)
         model = bytearray(OLD)
         random = Random(3)
@@ -177,7 +179,7 @@ class EditTests(SynchronousTestCase):
             else:
                 await mount.files.sync(handle)
                 self.assertTrue(await mount.stored("file") == model)
-                self.assertLessEqual(len(await mount.extents("file")), edits.max_pieces(len(model)))
+                self.assertLessEqual(len(await mount.extents("file")), 3 * merges.MIN_PIECES)
                 self.assertLessEqual(sum((await mount.contents("file")).values()), 2 * len(model))
                 if act == "reopen":
                     await mount.files.release(handle)

@@ -18,6 +18,7 @@ from dfs.protocol.levels import (
     LEVEL_6,
     LEVEL_7,
     LEVEL_10,
+    LEVEL_11,
     SHARED_LEVEL,
     SHORT_CIRCUIT_LEVEL,
     SLOW_DISK_LEVEL,
@@ -250,6 +251,7 @@ class FileInfo:
     origin: Annotated[U64, Since(LEVEL_5)] = 0
     origin_digest: Annotated[Sha256 | None, Since(LEVEL_5)] = None
     restored_ms: Annotated[U64, Since(LEVEL_6)] = 0
+    holes: Annotated[U64, Since(LEVEL_11)] = 0  # bytes of ``size`` that are stored nowhere, and read as zeros
 
     @property
     def lock(self) -> Lock | None:
@@ -484,12 +486,20 @@ class Extent:
     content: FileInfo
     chunk: Annotated[ChunkInfo | None, Since(LEVEL_10)] = None
 
+    @property
+    def is_hole(self) -> bool:
+        return not self.content.file_id
+
 
 @record
 class ExtentPage:
-    """A page of a file's extents, in order and without gaps.  The next page, if any, begins where it ends."""
+    """A page of a file's extents, in order and without gaps.  The next page, if any, begins where it ends.
+
+    :ivar is_tree: the file's digest is that of a tree of lists, so its extents alone do not give it.
+    """
 
     extents: Annotated[tuple[Extent, ...], AtMost(MAX_PAGE)]
+    is_tree: Annotated[bool, Since(LEVEL_11)] = False
 
 
 @record

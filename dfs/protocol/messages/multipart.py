@@ -6,13 +6,15 @@ the file and the upload; where they do not belong together the answer is UploadG
 
 from typing import Annotated
 
-from dfs.codec.fields import U8, U16, U64, AtMost
+from dfs.codec.fields import U8, U16, U64, AtMost, Since
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages.files import FileInfo, Operation, Source
 from dfs.protocol.values import FileId, Name, PartKey, Properties, Sha256, Spec
 
 MAX_PARTS = 10_000
+MAX_EDIT_RANGES = 0xFFFF  # that an edit chooses of its parts
 PARTS_AT_ONCE = 256  # in one CompleteMultipart
 
 
@@ -101,8 +103,14 @@ class MultipartPage:
 
 @record
 class ChosenPart:
+    """A part of the file that an upload becomes.  An edit takes ``length`` bytes of it from ``offset`` on, and its
+    number 0 is a hole.
+    """
+
     number: U16
     version: U64
+    offset: Annotated[U64, Since(LEVEL_11)] = 0
+    length: Annotated[U64, Since(LEVEL_11)] = 0
 
 
 @record
@@ -112,6 +120,8 @@ class CompleteMultipart:
 
     ``choice`` is a hash over all of them: callers with the same choice share the work and get the same file.  Another
     choice starts anew if its step ``begins``, and is refused otherwise.  ``replaces`` is as in uploads.
+
+    With ``is_edit`` the parts are ranges, and the file shares the lists of those that were copied (doc/adr/edits.md).
     """
 
     operation: Operation
@@ -124,6 +134,7 @@ class CompleteMultipart:
     parts: Annotated[tuple[ChosenPart, ...], AtMost(PARTS_AT_ONCE)]
     replaces: U64
     properties: Properties | None
+    is_edit: Annotated[bool, Since(LEVEL_11)] = False
 
 
 @record

@@ -6,8 +6,9 @@ A client asks metadata for a recipe and stores its bytes as nameless content, wh
 from typing import Annotated
 
 from dfs.codec.compile import Codec
-from dfs.codec.fields import U16, U32, U64, AtMost
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.values import FileId, Name
 
@@ -16,9 +17,13 @@ RECIPE_ROWS = 256
 
 @record
 class GetRecipe:
-    """Ask for the next recipe that is still to be stored for a composed file.  The answer is Done if there is none."""
+    """Ask for the next recipe that is still to be stored for a composed file.  The answer is Done if there is none.
+
+    ``version`` is that of an earlier answer, or 0 for the present file.
+    """
 
     name: Name
+    version: Annotated[U64, Since(LEVEL_11)] = 0
 
 
 @record
@@ -38,6 +43,8 @@ class Recipe:
     The stored description from which a composed file can be rebuilt.  ``file`` shows ``count`` rows of the list
     ``extents``.  ``rows`` are some from ``first_row`` on; other recipes of that list have the others.  ``parts``: of
     the multipart upload that made the list.
+
+    If ``count`` is 0, the list is the root of a tree, whose lists are in TreeRecipes.
     """
 
     file: FileInfo
@@ -46,6 +53,40 @@ class Recipe:
     count: U32
     first_row: U32
     rows: Annotated[tuple[RecipeRow, ...], AtMost(RECIPE_ROWS)]
+
+
+@record
+class RecipeList:
+    """One list of a tree.  Above the ``height`` 1, the content of each row is another list."""
+
+    extents: U64
+    height: U8
+    rows: Annotated[tuple[RecipeRow, ...], AtMost(RECIPE_ROWS)]
+
+
+@record
+class TreeRecipe:
+    """The lists of a file's tree that no earlier recipe has.  It outlives that file while another one uses any of them.
+
+    :ivar last_place: where the last of them lies in the tree; see dfs.metaserver.tables.extents.place_in_tree.
+    """
+
+    name: Name
+    file_id: FileId
+    replication: U8
+    last_place: U32
+    lists: Annotated[tuple[RecipeList, ...], AtMost(RECIPE_ROWS)]
+
+
+@record
+class RecoverList:
+    """Rebuild one list in the tree of the file ``file_id``, from the recipe that ``content`` holds.  All that its rows
+    refer to was recovered before.
+    """
+
+    content: FileId
+    file_id: FileId
+    found: RecipeList
 
 
 @record
@@ -80,3 +121,19 @@ class RecipePage:
 
 
 recipe_codec = Codec(Recipe, version=1)
+tree_recipe_codec = Codec(TreeRecipe, version=2)
+
+
+def encode_recipe(recipe: Recipe | TreeRecipe) -> bytes:
+    return recipe_codec.encode(recipe) if isinstance(recipe, Recipe) else tree_recipe_codec.encode(recipe)
+
+
+def decode_recipe(data: bytes) -> Recipe | TreeRecipe:
+    """Decode a stored recipe of either kind.  Raises Malformed."""
+    is_tree = bool(data) and data[0] == tree_recipe_codec.version
+    return tree_recipe_codec.decode(data) if is_tree else recipe_codec.decode(data)
+
+
+def owner_of(recipe: Recipe | TreeRecipe) -> tuple[str, FileId]:
+    """The name and the id of the file for which a recipe is stored."""
+    return (recipe.file.name, recipe.file.file_id) if isinstance(recipe, Recipe) else (recipe.name, recipe.file_id)

@@ -173,6 +173,8 @@ def to_upload(request: m.CreateUpload) -> list[Need]:
 def to_write(name: str, spec: FileSpec | None) -> list[Need]:
     """The permissions needed to store a file with this spec.  Only an admin sets the time of a file."""
     found: list[Need] = [(ONLY_ADMIN if spec is not None and spec.provenance else PUT, name)]
+    if spec is not None and spec.patch is not None:  # as for a copy: the new file may get other tags
+        found.append((GET, name))
     if spec is not None and spec.lock:
         found += each_of(Action.PUT_RETENTION * bool(spec.lock.mode) | Action.SET_HOLD * spec.lock.legal_hold, name)
     return found

@@ -29,10 +29,12 @@ def sharing_problem(store: IKeyValueStore) -> str:
     parts = list(_table(store, b"z", schema.PARTS.codec))
 
     # Count anew who refers to each content, and who holds each list of extents.
-    references = Counter(row.content for _, row in _table(store, b"X", schema.EXTENTS.codec))
+    rows = [(lists[number].has_branches, row.content) for number, row in _table(store, b"X", schema.EXTENTS.codec)]
+    references = Counter(content for is_list, content in rows if content and not is_list)
     references.update(part.content for _, part in parts if not part.extents)
     references.update(file_id for file_id, _ in _table(store, b"^", schema.BACKUPS.codec))
     holders = Counter(file.extents for file in files.values() if file.extents)
+    holders.update(content for is_list, content in rows if is_list)
     holders.update(part.extents for _, part in parts if part.extents)
     holders.update(upload.assembly.extents for upload in uploads.values() if upload.assembly)
 

@@ -25,6 +25,7 @@
     small_files.py     small files under reserved ids (S15, S16, S26)
     runs.py            small copies and shards are healed and moved in runs (S07, S12, S18)
     merges.py          appends merge the small pieces of their file (S59)
+    edits.py           the trees and holes of edited files are rebuilt, recovered and healed (S16, S43)
     history.py         undo, snapshots, versions and locks (S52 to S55)
     mirrors.py         the snapshots, lag and alarms of a mirror (S56)
     claims.py          Health's claims of fault tolerance are true (S57)
@@ -51,6 +52,7 @@ from dfs.simulation.scenarios import (
     conversions,
     damage,
     damaged_tables,
+    edits,
     failing_disks,
     fast_hashes,
     forks,
@@ -105,6 +107,7 @@ ALL: tuple[Scenario, ...] = (
     *small_files.SCENARIOS,
     *runs.SCENARIOS,
     *merges.SCENARIOS,
+    *edits.SCENARIOS,
     *history.SCENARIOS,
     *mirrors.SCENARIOS,
     *claims.SCENARIOS,

@@ -57,7 +57,12 @@ MAX_RUNS = "protocol.lineage.MAX_RUNS"
 
 GROUPS = (
     # The client
-    Group("edits that join pieces", {"client.parts.edits.FREE_PIECES": (1, 3)}, chance=0.5),
+    Group("edits that join pieces", {"metaserver.tables.merges.REGION": (4096, 16_384)}, chance=0.5),
+    Group(
+        "narrow trees of extents",
+        {"metaserver.apply.files.trees.MAX_WIDTH": (3, 4), "metaserver.apply.files.trees.MIN_WIDTH": (2,)},
+        chance=0.5,
+    ),
     # The chunk server
     Group(
         "a saved index",

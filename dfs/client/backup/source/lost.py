@@ -54,7 +54,7 @@ async def is_lost(client: BaseClient, info: FileInfo, only: ChunkInfo | None = N
 
     :param only: the file's chunk, if it has just one and that is known.
     """
-    chunks = ChunkMap(client._context, info, only).walk()
+    chunks = ChunkMap(client._context, info, only).walk(skips_holes=True)
     try:
         while taken := await chunks.take():
             if await _is_chunk_lost(client, taken[1]):

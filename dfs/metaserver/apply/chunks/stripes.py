@@ -26,6 +26,7 @@ from dfs.protocol.levels import CROWDING_LEVEL
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CodedCommit, CommitOutcome, CommitOutcomes, DurableReplica
 from dfs.protocol.messages.metadata_backups import BACKUP_PART
 from dfs.protocol.redundancy import MAX_CODED_CHUNKS, Policy, can_be_coded, follows_policy, piece_length
+from dfs.protocol.values import is_patch
 
 
 def coded_policy(state: Transaction, name: str, quorum: int) -> Policy | None:
@@ -40,7 +41,8 @@ def policy_for_writer(state: Transaction, upload: UploadRecord | CreateUpload) -
     """The policy by which the writer of this upload may code its chunks.  None if it must write copies."""
     if (policy := coded_policy(state, upload.name, upload.quorum)) is None:
         return None
-    owner = state.get(schema.MULTIPARTS, upload.part.owner) if upload.part and upload.part != BACKUP_PART else upload
+    part = None if upload.part == BACKUP_PART or is_patch(upload.spec) else upload.part
+    owner = state.get(schema.MULTIPARTS, part.owner) if part else upload
     return policy if owner is not None and follows_policy(upload.replication, owner.spec) else None
 
 

@@ -26,9 +26,11 @@ from dfs.metaserver.apply.chunks import garbage
 from dfs.metaserver.apply.cluster import lineage
 from dfs.metaserver.apply.commands import CommitFile, SkipIds, filled
 from dfs.metaserver.apply.files import commit, extents, feed, files, mirrors, names, ranges
+from dfs.metaserver.apply.files.trees import Row
 from dfs.metaserver.apply.files.uploads import LEAP, RECOVERED, check_shape
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.clock import EARLIEST_MS
+from dfs.metaserver.tables.extents import HEIGHTS
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, Head, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
@@ -41,11 +43,13 @@ from dfs.protocol.messages import (
     FoundShards,
     Operation,
     Recipe,
+    RecipeRow,
     RecoverFile,
+    RecoverList,
     RecoverRecipe,
 )
 from dfs.protocol.redundancy import is_piece_of, is_shard, piece_length
-from dfs.protocol.values import ANYTHING, HISTORY_SHIFT, LOST, NO_DIGEST, check_name, check_properties
+from dfs.protocol.values import ANYTHING, HISTORY_SHIFT, HOLE, LOST, NO_DIGEST, check_name, check_properties
 
 NOBODY = Operation(bytes(16), 0, 0)
 
@@ -331,6 +335,51 @@ def recover_recipe(state: Transaction, command: RecoverRecipe) -> Changed:
     return Changed(added + bool(command.name))
 
 
+def recover_list(state: Transaction, command: RecoverList) -> Changed:
+    """Recover one list of a tree.  It has no holder until the list above it is recovered, or its file."""
+    found = command.found
+    if max(command.content, found.extents, command.file_id) > _begun(state).file_id:
+        return Changed(0)  # this namespace made it
+    if state.has(schema.ENDED_LISTS, found.extents) or state.has(schema.DELETED, command.file_id):
+        raise FileNotFound("the file was deleted since it was recovered")
+
+    record = state.get(schema.EXTENT_LISTS, found.extents)
+    if not found.rows or not 0 < found.height < HEIGHTS or (record is not None and record.height != found.height):
+        raise BadRequest(f"list {found.extents:016x} does not fit what is there now")
+    if record is not None and record.recorded:
+        return Changed(0)
+    if record is None:
+        for row in found.rows:
+            _check_row(state, row, found.height)
+        rows = [Row(row.content, row.offset, row.length) for row in found.rows]
+        extents.put_tree_list(state, found.extents, found.height, rows)
+        for row in found.rows:
+            if row.nameless:
+                _hide(state, row.content)
+
+    _content(state, command.content)
+    extents.record_rows(state, found.extents, state.extent_list(found.extents).rows, command.content)
+    _hide(state, command.content)
+    return Changed(1)
+
+
+def _check_row(state: Transaction, row: RecipeRow, height: int) -> None:
+    """Check that what a row of a tree refers to is there.  Raises FileNotFound, BadRequest."""
+    if height == 1:
+        fits = _fits(state, row)
+    elif (lower := state.get(schema.EXTENT_LISTS, row.content)) is None or state.has(schema.ENDED_LISTS, row.content):
+        raise FileNotFound(f"its list {row.content:016x} was not recovered, or was deleted since")
+    else:
+        fits = (lower.height, 0, lower.length) == (height - 1, row.offset, row.length)
+    if not fits:
+        raise BadRequest(f"its part {row.content:016x} does not fit what is there now")
+
+
+def _fits(state: Transaction, row: RecipeRow) -> bool:
+    """Whether a piece is a hole, or lies within its content.  Raises FileNotFound."""
+    return row.length > 0 and (row.content == HOLE or row.length <= _content(state, row.content).size - row.offset)
+
+
 def _content(state: Transaction, file_id: int) -> FileRecord:
     file = state.file(file_id)
     if file is None or file.extents:
@@ -349,8 +398,8 @@ def _put_rows(state: Transaction, recipe: Recipe) -> int:
     fresh = []
     for number, row in enumerate(recipe.rows, recipe.first_row):
         known = state.extent(recipe.extents, number)
-        if known is None and 0 < row.length <= _content(state, row.content).size - row.offset:
-            fresh.append(extents.Row(row.content, row.offset, row.length, row.part))
+        if known is None and _fits(state, row):
+            fresh.append(Row(row.content, row.offset, row.length, row.part))
         elif known is None or (known.content, known.offset, known.length) != (row.content, row.offset, row.length):
             raise BadRequest(f"part {number + 1} of {quoted(recipe.file.name)} does not fit what is there now")
         if row.nameless:
@@ -367,10 +416,16 @@ def _put_composed(state: Transaction, recipe: Recipe, name: str) -> None:
     check_properties(info.properties)
     check_shape(None, info.chunk_size, info.replication, 1)
     last = state.extent(recipe.extents, max(0, recipe.count - 1))
-    if last is None or last.end != info.size or state.upload(info.file_id) is not None:
+    record = state.extent_list(recipe.extents)
+    if record.height:
+        is_whole = (record.length, record.digest) == (info.size, info.digest)
+    else:
+        is_whole = last is not None and last.end == info.size
+    if not is_whole or state.upload(info.file_id) is not None:
         raise BadRequest(f"the parts of {quoted(name)} do not give its size")
     _check_free(state, name, info.file_id)
     stored = files.Stored(info.size, info.digest, info.replication, info.chunk_size, 0, RECOVERED, recipe.extents)
+    stored = stored._replace(holes=record.holes)
     extents.hold(state, recipe.extents, 1)
     file = files.new_file(evolve(info, name=name), stored, info.created_ms)
     names.link(state, info.file_id, file, is_restoring=bool(_begun(state).known_below))

@@ -10,6 +10,7 @@ The file system::
 The features that are built on it::
 
     multipart                         files that are uploaded in parts
+    patches trees                     small edits; the trees of lists by which versions share their rows
     merges                            an append replaces small pieces by one
     expiry due                        files and versions are deleted by age; when each name is due
     snapshots versions locks feed     the past of a folder

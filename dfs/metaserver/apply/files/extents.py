@@ -2,17 +2,21 @@
 
 Invariants, each needed by the model in dfs.metaserver.test.models.extents: a row refers only to content that is held in
 this entry; content ends when neither a file nor a row needs it; a list is taken apart only after the last file that
-shows it has ended; rows are added where a file shows the whole list, else to a list of its own.
+shows it has ended; rows are added where a file shows the whole flat list, else to a list of its own.  A row of a tree
+holds the list that it refers to, as a file does, and no list of a tree ever changes.
 """
 
 from bisect import bisect_right
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndExtents
+from dfs.metaserver.apply.files import trees
+from dfs.metaserver.apply.files.trees import Row
 from dfs.metaserver.apply.files.uploads import RECOVERED, mark_garbage, named_file, new_id, open_multipart
+from dfs.metaserver.tables import extents as lists
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.quoting import quoted
@@ -30,20 +34,12 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import Source
 from dfs.protocol.messages.recipes import RECIPE_ROWS
-from dfs.protocol.values import NO_DIGEST, FileSpec, PartKey, extended_digest, file_digest
+from dfs.protocol.values import HOLE, NO_DIGEST, FileSpec, PartKey, extended_digest, file_digest, first_digest
 
 MAX_ROWS = 256
 """Rows that one entry adds, or takes away."""
 
-
-@frozen
-class Row:
-    """One extent: ``length`` bytes of the stored file ``content``, from ``offset`` on."""
-
-    content: int
-    offset: int
-    length: int
-    part: int = 0
+MAX_LENGTH = (1 << 64) - 1  # bytes of a list
 
 
 def _row(state: Transaction, extents: int, number: int) -> ExtentRecord:
@@ -64,15 +60,22 @@ def first_rows(state: Transaction, content: int, extents: int, offset: int, leng
     if not extents:
         return [Row(content, offset, length)] if length else []
     found: list[Row] = []
-    first = _rows_before(state, extents, offset)
-    while length and len(found) < limit:
-        record = _row(state, extents, first + len(found))
+    for record in lists.pieces(state.get, extents, offset):
+        if not length or len(found) >= limit:
+            break
         skip = offset - (record.end - record.length)
         taken = min(record.length - skip, length)
-        found.append(Row(record.content, record.offset + skip, taken))
+        found.append(Row(record.content, 0 if record.content == HOLE else record.offset + skip, taken))
         offset += taken
         length -= taken
     return found
+
+
+def shared_rows(state: Transaction, content: int, extents: int, offset: int, length: int, limit: int) -> list[Row]:
+    """Like :func:`first_rows`, but of a tree it gives the whole range, in a few rows that refer to its lists."""
+    if extents and state.extent_list(extents).height:
+        return trees.cut(state, extents, offset, length)
+    return first_rows(state, content, extents, offset, length, limit)
 
 
 def rows_of(state: Transaction, file_id: int, file: FileRecord, offset: int, length: int) -> list[Row]:
@@ -109,15 +112,77 @@ def new_list(state: Transaction, parts: int = 0) -> int:
 def add_rows(state: Transaction, extents: int, rows: list[Row], digest: bytes) -> bytes:
     """Append rows to an extent list.  Returns the file's new digest, given the ``digest`` of the earlier rows."""
     record = state.extent_list(extents)
+    length = record.length
+    holes = record.holes
+    pieces = record.pieces
     for number, row in enumerate(rows, record.rows):
-        content = state.file(row.content)
-        assert content is not None  # held by what it was taken from
-        record = evolve(record, rows=number + 1, length=record.length + row.length)
-        state.put_extent(extents, number, ExtentRecord(record.length, row.content, row.offset, row.length, row.part))
-        refer(state, row.content, 1)
-        digest = extended_digest(digest, content.digest, row.offset, row.length)
+        length += row.length
+        if length > MAX_LENGTH:
+            raise BadRequest("the parts have more bytes than can be counted", hint="choose fewer parts")
+        state.put_extent(extents, number, ExtentRecord(length, row.content, row.offset, row.length, row.part))
+        if record.has_branches:
+            lower = state.extent_list(row.content)
+            hold(state, row.content, 1)
+            shown = lower.digest
+            holes += lower.holes
+            pieces += lower.pieces
+        else:
+            shown = _show(state, row.content)
+            holes += row.length if row.content == HOLE else 0
+            pieces += 1
+        digest = extended_digest(digest, shown, row.offset, row.length)
+
+    record = evolve(record, rows=record.rows + len(rows), length=length, holes=holes)
+    if record.height:
+        if pieces > lists.MAX_PIECES:
+            raise BadRequest(f"a file has at most {lists.MAX_PIECES} pieces", hint="download it and store it anew")
+        record = evolve(record, pieces=pieces, digest=digest)
     state.put(schema.EXTENT_LISTS, extents, record)
     return digest
+
+
+def _show(state: Transaction, content_id: int) -> bytes:
+    """Count a new row that refers to content, and return the digest of that."""
+    if content_id == HOLE:
+        return NO_DIGEST
+    content = state.file(content_id)
+    assert content is not None  # held by what it was taken from
+    refer(state, content_id, 1)
+    return content.digest
+
+
+def put_tree_list(state: Transaction, extents: int, height: int, rows: list[Row]) -> None:
+    """Store a list of a tree.  It has no holder, until the caller adds a row that refers to it, or holds it."""
+    state.put(schema.EXTENT_LISTS, extents, ExtentList(0, 0, 0, height=height))
+    add_rows(state, extents, rows, first_digest(height))
+
+
+def joined(state: Transaction, rows: list[Row]) -> tuple[int, bytes]:
+    """Store a list that shows these rows, of which there is at least one.  Returns its id and its digest.  The caller
+    holds it.
+
+    A few pieces make a flat list, and anything else makes a tree.
+    """
+    rows = trees.without_seams(rows)
+    if len(rows) <= trees.MAX_WIDTH and not any(row.height for row in rows):
+        extents = new_list(state)
+        return extents, add_rows(state, extents, rows, NO_DIGEST)
+
+    def store(height: int, its_rows: list[Row]) -> int:
+        extents = new_id(state)
+        put_tree_list(state, extents, height, its_rows)
+        return extents
+
+    root = trees.build(state, rows, store)
+    hold(state, root, 1)
+    return root, state.extent_list(root).digest
+
+
+def edited(state: Transaction, file: FileRecord, rows: list[Row]) -> FileRecord:
+    """A copy of the file's record that shows these rows, which may refer to lists of trees."""
+    extents, digest = joined(state, rows)
+    record = state.extent_list(extents)
+    return evolve(file, size=record.length, digest=digest, count=0, extents=extents, holes=record.holes)
 
 
 def hold(state: Transaction, extents: int, step: int) -> None:
@@ -145,17 +210,21 @@ def refer(state: Transaction, content: int, step: int) -> None:
 def composed(state: Transaction, file: FileRecord, rows: list[Row]) -> FileRecord:
     """A copy of the file's record whose content is just these rows, in a newly stored extent list."""
     if not rows:
-        return evolve(file, size=0, digest=file_digest(b""), count=0, extents=0)
+        return evolve(file, size=0, digest=file_digest(b""), count=0, extents=0, holes=0)
     extents = new_list(state)
     digest = add_rows(state, extents, rows, NO_DIGEST)
-    return evolve(file, size=sum(row.length for row in rows), digest=digest, count=0, extents=extents)
+    record = state.extent_list(extents)
+    return evolve(file, size=record.length, digest=digest, count=0, extents=extents, holes=record.holes)
 
 
 def appended(state: Transaction, file_id: int, file: FileRecord, rows: list[Row]) -> FileRecord:
     """A copy of the file's record with these rows appended.  Its extent list is extended if the file shows all of it,
-    and otherwise a new one is stored.
+    and otherwise a new one is stored.  No hole is added to a list, so all files that show it have the same holes.
     """
-    if file.extents and state.extent_list(file.extents).length == file.size:
+    record = state.extent_list(file.extents)
+    if record.height:
+        return edited(state, file, trees.cut(state, file.extents, 0, file.size) + rows)
+    if file.extents and record.length == file.size and all(row.content != HOLE for row in rows):
         hold(state, file.extents, 1)
         digest = add_rows(state, file.extents, rows, file.digest)
         return evolve(file, size=file.size + sum(row.length for row in rows), digest=digest)
@@ -196,10 +265,28 @@ def keep_recipe(state: Transaction, name: str, key: PartKey, content: int) -> No
     file = state.file(key.owner)
     if file is None or file.name != name or not file.extents:
         raise FileNotFound(f"{quoted(name)} is another file by now")
+    if state.extent_list(file.extents).height:
+        _keep_tree_recipe(state, file, key, content)
+        return
     end = min(key.first_row + RECIPE_ROWS, _rows_before(state, file.extents, file.size))
     if key.first_row <= state.extent_list(file.extents).recorded < end:
         record_rows(state, file.extents, end, content)
     hold_recipe(state, key.owner, 0, content)
+
+
+def _keep_tree_recipe(state: Transaction, file: FileRecord, key: PartKey, content: int) -> None:
+    """Record the recipe of a file that shows a tree, or that of the tree's lists up to the place ``key.first_row``.
+
+    The latter has all lists that were unrecorded when its upload began, and so all that still are.
+    """
+    if not key.first_row:
+        hold_recipe(state, key.owner, 0, content)
+        return
+    fresh = [each for each in lists.unrecorded(state.get, file.extents) if each[0] <= key.first_row]
+    if not fresh:
+        raise PreconditionFailed(f"somebody else has stored this recipe of {quoted(file.name)}")
+    for _, extents, record in fresh:
+        record_rows(state, extents, record.rows, content)
 
 
 def record_rows(state: Transaction, extents: int, end: int, content: int) -> None:
@@ -261,19 +348,28 @@ def _mark_garbage(state: Transaction, file_id: int, file: FileRecord) -> None:
 
 
 def end(state: Transaction, command: EndExtents) -> Changed:
-    """Remove up to MAX_ROWS rows from the end of an unused extent list.  Content that nothing else refers to becomes
-    garbage.
+    """Remove up to MAX_ROWS rows from the end of an unused extent list, and then of the lists that only it has held.
+    Content that nothing else refers to becomes garbage.
     """
-    record = state.extent_list(command.extents)
-    if record.holders or not state.has(schema.ENDED_LISTS, command.extents):
-        return Changed(0)
-    first = max(0, record.rows - MAX_ROWS)
-    for number in reversed(range(first, record.rows)):
-        row = _row(state, command.extents, number)
-        drop_part(state, command.extents, number)
-        state.put_extent(command.extents, number, None)
-        refer(state, row.content, -1)
-    state.put(schema.EXTENT_LISTS, command.extents, evolve(record, rows=first) if first else None)
-    if not first:
-        state.put(schema.ENDED_LISTS, command.extents, None)
-    return Changed(record.rows - first)
+    removed = 0
+    waiting = [command.extents]
+    while waiting and removed < MAX_ROWS:
+        extents = waiting.pop()
+        record = state.extent_list(extents)
+        if record.holders or not state.has(schema.ENDED_LISTS, extents):
+            continue
+        first = max(0, record.rows - (MAX_ROWS - removed))
+        for number in reversed(range(first, record.rows)):
+            row = _row(state, extents, number)
+            drop_part(state, extents, number)
+            state.put_extent(extents, number, None)
+            if record.has_branches:
+                hold(state, row.content, -1)
+                waiting.append(row.content)
+            elif row.content != HOLE:
+                refer(state, row.content, -1)
+        state.put(schema.EXTENT_LISTS, extents, evolve(record, rows=first) if first else None)
+        if not first:
+            state.put(schema.ENDED_LISTS, extents, None)
+        removed += record.rows - first
+    return Changed(removed)

@@ -57,18 +57,24 @@ class Stored(NamedTuple):
     chunks: int = 0
     epoch: int = 1
     extents: int = 0
+    holes: int = 0
 
     @classmethod
     def of(cls, file: FileRecord) -> Stored:
-        return cls(file.size, file.digest, file.replication, file.chunk_size, file.count, file.epoch, file.extents)
+        shape = file.size, file.digest, file.replication, file.chunk_size, file.count, file.epoch
+        return cls(*shape, file.extents, file.holes)
 
 
 def new_file(described: Described, stored: Stored, wall_ms: int) -> FileRecord:
     """Build the record of a new file.  No other place does that."""
-    size, digest, replication, chunk_size, count, epoch, list_id = stored
+    size, digest, replication, chunk_size, count, epoch, list_id, holes = stored
+    spec = described.spec
+    if spec is not None and spec.patch is not None:
+        spec = evolve(spec, patch=None)
+        spec = None if spec == FileSpec() else spec
     return FileRecord(
         described.name, size, digest, replication, chunk_size, count, wall_ms, epoch,
-        properties=described.properties, extents=list_id, spec=described.spec,
+        properties=described.properties, extents=list_id, spec=spec, holes=holes,
     )  # fmt: skip
 
 

@@ -7,6 +7,7 @@ and never makes its append fail.
 """
 
 from dfs.metaserver.apply.files import extents, multipart
+from dfs.metaserver.apply.files.trees import Row
 from dfs.metaserver.tables import survival
 from dfs.metaserver.tables.merges import MAX_CHECKED, MAX_MERGED
 from dfs.metaserver.tables.records import FileRecord
@@ -14,10 +15,10 @@ from dfs.metaserver.tables.schema import MULTIPARTS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages.merges import MERGED_PART
 from dfs.protocol.redundancy import Policy
-from dfs.protocol.values import CHUNK_SIZE, Merge
+from dfs.protocol.values import CHUNK_SIZE, HOLE, Merge
 
 
-def take_part(state: Transaction, name: str, merge: Merge) -> extents.Row | None:
+def take_part(state: Transaction, name: str, merge: Merge) -> Row | None:
     """End the multipart upload of a merge, and return its piece.  None if the upload is gone, or has no such part.
 
     The part holds the piece until a later entry removes it.
@@ -30,10 +31,10 @@ def take_part(state: Transaction, name: str, merge: Merge) -> extents.Row | None
     part = state.part(merge.upload_id, MERGED_PART)
     if part is None or part.extents or not part.length:
         return None
-    return extents.Row(part.content, part.offset, part.length)
+    return Row(part.content, part.offset, part.length)
 
 
-def merged_rows(state: Transaction, file: FileRecord, merge: Merge, piece: extents.Row) -> list[extents.Row] | None:
+def merged_rows(state: Transaction, file: FileRecord, merge: Merge, piece: Row) -> list[Row] | None:
     """All rows of a file, with ``piece`` in place of those that it was read from.
 
     None if the file was replaced or merged meanwhile, if the piece is less safe than those, or if the rows are too many
@@ -47,18 +48,19 @@ def merged_rows(state: Transaction, file: FileRecord, merge: Merge, piece: exten
     ):
         return None
 
-    before = extents.first_rows(state, 0, file.extents, 0, merge.start, extents.MAX_ROWS)
-    after = extents.first_rows(state, 0, file.extents, end, file.size - end, extents.MAX_ROWS)
+    before = extents.shared_rows(state, 0, file.extents, 0, merge.start, extents.MAX_ROWS)
+    after = extents.shared_rows(state, 0, file.extents, end, file.size - end, extents.MAX_ROWS)
     rows = [*before, piece, *after]
     return rows if len(rows) < extents.MAX_ROWS else None
 
 
-def _is_as_safe(state: Transaction, file: FileRecord, piece: extents.Row, replaced: list[extents.Row]) -> bool:
+def _is_as_safe(state: Transaction, file: FileRecord, piece: Row, replaced: list[Row]) -> bool:
     """Whether each chunk of the piece survives what the replaced rows do.  An upload succeeds with fewer copies."""
     content = state.file(piece.content)
     if content is None or content.count > MAX_MERGED // CHUNK_SIZE:  # too many for one log entry
         return False
 
+    replaced = [row for row in replaced if row.content != HOLE]
     needs: dict[Policy | None, set[survival.Survival]] = {}
     for index in range(content.count):
         chunk = state.chunk(piece.content, index)

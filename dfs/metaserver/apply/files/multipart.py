@@ -11,6 +11,7 @@ from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginMultipart, CompleteMultipart, CopyPart, EndMultipart
 from dfs.metaserver.apply.files import extents, files, locks, past
+from dfs.metaserver.apply.files.trees import Row
 from dfs.metaserver.apply.files.uploads import check_shape, new_id, open_multipart
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import describe, describe_part, known
@@ -18,11 +19,12 @@ from dfs.metaserver.tables.records import Assembly, MultipartRecord, PartRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, PreconditionFailed
 from dfs.protocol.levels import ERASING_LEVEL, LEVEL_6
-from dfs.protocol.messages import AbortMultipart, Completion, Done, MultipartUpload, Part
+from dfs.protocol.messages import AbortMultipart, ChosenPart, Completion, Done, MultipartUpload, Part
 from dfs.protocol.messages.audit import AuditedName, Effect
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Cause
-from dfs.protocol.messages.multipart import MAX_PARTS
-from dfs.protocol.values import APPEND, CHUNK_SIZE, NO_DIGEST, check_name, check_properties, file_digest
+from dfs.protocol.messages.multipart import MAX_EDIT_RANGES, MAX_PARTS
+from dfs.protocol.values import APPEND, CHUNK_SIZE, HOLE, NO_DIGEST, check_name, check_properties, file_digest
 
 
 def begin(state: Transaction, command: BeginMultipart) -> MultipartUpload:
@@ -63,8 +65,9 @@ def complete(state: Transaction, command: CompleteMultipart) -> Completion:
 
 
 def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecord) -> MultipartRecord:
-    if not max(1, command.first + len(command.parts)) <= command.count <= MAX_PARTS or command.replaces == APPEND:
-        raise BadRequest(f"a multipart upload makes a new file of 1 to {MAX_PARTS} parts")
+    limit = MAX_EDIT_RANGES if command.is_edit else MAX_PARTS
+    if not max(1, command.first + len(command.parts)) <= command.count <= limit or command.replaces == APPEND:
+        raise BadRequest(f"a multipart upload makes a new file of 1 to {limit} parts")
     check_properties(command.properties)
     files.check_target(state, command.name, command.replaces)
 
@@ -75,7 +78,7 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
         if assembly is not None:
             extents.hold(state, assembly.extents, -1)
         assembly = Assembly(extents.new_list(state, command.count), 0, 0, NO_DIGEST)
-    assembly = _add_parts(state, command, assembly)
+    assembly = (_add_ranges if command.is_edit else _add_parts)(state, command, assembly)
     size = state.extent_list(assembly.extents).length
     if size > past.MAX_SHOWN_BYTES:
         raise BadRequest("the parts have more bytes than can be counted", hint="choose fewer parts")
@@ -84,14 +87,17 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
         return record
 
     stored = files.Stored(size, assembly.digest, record.replication, CHUNK_SIZE, extents=assembly.extents)
+    stored = stored._replace(holes=state.extent_list(assembly.extents).holes)
     if not size:
         extents.hold(state, assembly.extents, -1)
         stored = stored._replace(digest=file_digest(b""), extents=0)
+    has_foreign_parts = not command.is_edit or _may_show_other_folders(state, command)
     described = evolve(record, properties=command.properties or record.properties)
     file_id = files.take_name(state, files.new_file(described, stored, command.wall_ms), Cause.MULTIPART).file_id
     state.audited.append(AuditedName(Effect.STORED, record.name, file_id))
     file = state.file(file_id)
-    walks.moved(state, file_id)  # its parts may be copied from other folders
+    if has_foreign_parts:
+        walks.moved(state, file_id)
     return evolve(record, is_open=False, active_ms=0, assembly=None, file_id=file_id, file=file)
 
 
@@ -99,9 +105,12 @@ def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembl
     """Add the next chosen parts to the extent list of the file being assembled.  Go on where the last step stopped,
     which may be within a part that was copied from many rows.
     """
+    record = state.extent_list(assembly.extents)
+    if record.height:
+        raise PreconditionFailed("somebody else completes this upload as an edit")
     place = assembly.place
     taken = assembly.taken
-    rows: list[extents.Row] = []
+    rows: list[Row] = []
     while 0 <= place - command.first < len(command.parts) and len(rows) < extents.MAX_ROWS:
         rows_left = extents.MAX_ROWS - len(rows)
         chosen = command.parts[place - command.first]
@@ -117,6 +126,57 @@ def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembl
             place += 1
             taken = 0
     return Assembly(assembly.extents, place, taken, extents.add_rows(state, assembly.extents, rows, assembly.digest))
+
+
+def _add_ranges(state: Transaction, command: CompleteMultipart, assembly: Assembly) -> Assembly:
+    """Like :func:`_add_parts`, for an edit.  Each step makes a new list, which shares what it can with the one of the
+    last step and with the trees of the parts.
+    """
+    place = assembly.place
+    taken = assembly.taken
+    rows: list[Row] = []
+    while 0 <= place - command.first < len(command.parts) and len(rows) < extents.MAX_ROWS:
+        chosen = command.parts[place - command.first]
+        found = _rows_of_range(state, command.upload_id, chosen, taken, extents.MAX_ROWS - len(rows))
+        rows += found
+        taken += sum(row.length for row in found)
+        if taken == chosen.length:
+            place += 1
+            taken = 0
+    if not rows:
+        return assembly
+
+    record = state.extent_list(assembly.extents)
+    if record.rows > extents.MAX_ROWS:
+        raise PreconditionFailed("somebody else completes this upload with whole parts")
+    earlier = extents.shared_rows(state, 0, assembly.extents, 0, record.length, record.rows)
+    joined, digest = extents.joined(state, earlier + rows)
+    extents.hold(state, assembly.extents, -1)
+    return Assembly(joined, place, taken, digest)
+
+
+def _rows_of_range(state: Transaction, upload_id: int, chosen: ChosenPart, taken: int, limit: int) -> list[Row]:
+    """The next rows of a range of an edit, after its first ``taken`` bytes.  Raises BadRequest."""
+    length = chosen.length - taken
+    if length > 0 and not chosen.number:
+        return [Row(HOLE, 0, length)]
+    part = state.part(upload_id, chosen.number)
+    if part is None or part.version != chosen.version:
+        raise BadRequest(f"part {chosen.number} is missing, or was sent again", hint="list the parts anew")
+    if length <= 0 or chosen.offset + chosen.length > part.length:
+        raise BadRequest(f"a range of part {chosen.number} is empty, or lies beyond its end")
+    return extents.shared_rows(state, part.content, part.extents, part.offset + chosen.offset + taken, length, limit)
+
+
+def _may_show_other_folders(state: Transaction, command: CompleteMultipart) -> bool:
+    """Whether a part of an edit may have bytes that do not follow the policy of its folder yet."""
+    keys = state.keys(schema.PARTS, extents.MAX_ROWS, command.upload_id)
+    for part in filter(None, (state.part(*key) for key in keys)):
+        source = state.file(part.content)
+        is_foreign = source is None or top_folder(source.name) != top_folder(command.name)
+        if is_foreign or walks.is_moving(state, part.content):
+            return True
+    return len(keys) == extents.MAX_ROWS
 
 
 def abort(state: Transaction, command: AbortMultipart) -> Done:

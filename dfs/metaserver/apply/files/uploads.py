@@ -62,6 +62,8 @@ from dfs.protocol.values import (
     Target,
     check_name,
     check_properties,
+    is_patch,
+    patch_key,
 )
 
 MAX_INDEX = (1 << 32) - 2
@@ -103,6 +105,8 @@ def check_new(state: Transaction, part: CreateUpload | NewUpload) -> None:
     check_version(state, part.name, part.replaces)
     check_properties(part.properties)
     locks.check_wanted(state, part.name, part.spec)
+    if is_patch(part.spec) and (part.replaces in (NOTHING, ANYTHING, APPEND) or part.part != patch_key(part.replaces)):
+        raise BadRequest("a patch must name the version that it edits")
     if part.size and not quota.fits(state, part.name, part.size):
         is_replacing = part.replaces != APPEND and state.name(part.name) is not None
         quota.check(state, part.name, part.size - (named_file(state, part.name)[1].size if is_replacing else 0))
@@ -171,7 +175,8 @@ def create(state: Transaction, command: CreateUpload) -> UploadGranted:
     check_new(state, command)
     file_id = new_id(state)
     upload = enter(state, file_id, command, command, command.wall_ms)
-    if command.part is not None and command.part.number and not is_backup(state, command.part):
+    is_part = command.part is not None and command.part.number and not is_patch(command.spec)
+    if command.part is not None and is_part and not is_backup(state, command.part):
         open_multipart(state, command.name, command.part.owner)
     return granted(file_id, upload, allocate_range(state, file_id, upload, 0, command.placements, command.striped))
 

@@ -3,11 +3,12 @@
 *Content* is a run of chunks that was stored by one upload.  A *plain* file is its own content.  A *composed* file shows
 the first rows of an *extent list*; each row is a reference to content, and ``count`` says how many rows refer to it.
 A *builder* is an upload that is made of parts: it holds a list of parts, and fills another list.  A file that was
-deleted or replaced *waits*: it can still be read, and can be restored.
+deleted or replaced *waits*: it can still be read, and can be restored.  An edit makes a *tree*: a list whose rows are
+*branches*, each of which shows all of another list.
 
 What happens: parts are stored by writers that may sleep in between; rows are added, from parts and from other files; a
-file is completed, aborted, copied, appended to, deleted, replaced, restored; waiting ends; a list that nobody shows any
-more is taken apart row by row; chunk servers delete garbage.
+file is completed, aborted, copied, edited, appended to, deleted, replaced, restored; waiting ends; a list that nobody
+shows any more is taken apart row by row; chunk servers delete garbage.
 
 The promise (:func:`broken`): what a name or a waiting file shows is stored, and is what was put there; and no content
 is kept that nobody can reach.  With any one of the :class:`Rules` taken away the search finds a hole.
@@ -36,6 +37,9 @@ class Rules:
     only_the_end_grows: bool = True  # an append adds a row only where the file shows the whole list
     copied_parts_count: bool = True  # a part that is a range of a file holds that content
     list_changes_owner: bool = True  # the entry that completes takes the list from the builder
+    branches_hold: bool = True  # a branch holds its list, as a file does
+    branches_let_go: bool = True  # and lets go of it when it ends
+    trees_never_grow: bool = True  # an append adds no row to a list of a tree
 
 
 class File(NamedTuple):
@@ -52,6 +56,12 @@ class Extents(NamedTuple):
 
     rows: tuple[int, ...] = ()
     holders: int = 1
+
+
+class Branch(NamedTuple):
+    """A row that shows all of a list."""
+
+    extents: int
 
 
 class Builder(NamedTuple):
@@ -78,13 +88,16 @@ class World(NamedTuple):
     restores: int = 0
     copied_parts: int = 0
     restarts: int = 0
+    edits: int = 0
+    in_trees: frozenset[int] = frozenset()  # lists
 
 
 COMPOSING = World(parts=2, builders=1, copies=1)
 APPENDING = World(builders=0, copies=1, appends=3)
 RESTORING = World(builders=0, copies=2, restores=1, appends=1)
 RETRYING = World(copies=0, copied_parts=1, restarts=1)
-SCOPES = (COMPOSING, APPENDING, RESTORING, RETRYING)
+EDITING = World(builders=0, copies=1, edits=2, appends=1)
+SCOPES = (COMPOSING, APPENDING, RESTORING, RETRYING, EDITING)
 
 type Step = tuple[str, World]
 
@@ -202,6 +215,43 @@ def _copies(world: World, rules: Rules) -> Iterator[Step]:
             yield f"copy {content}", _show(made, 1, File(0, None, extents, (content,)))
 
 
+def _flattened(world: World, extents: int) -> tuple[int, ...]:
+    rows = world.lists[extents].rows
+    return tuple(
+        each for row in rows for each in (_flattened(world, row.extents) if isinstance(row, Branch) else (row,))
+    )
+
+
+def _edits(world: World, rules: Rules) -> Iterator[Step]:
+    """New content takes the place of one piece, or the file keeps only one branch.  The other branches are shared."""
+    for name, file in enumerate(world.names):
+        if file is None or not world.edits:
+            continue
+        edited = world._replace(edits=world.edits - 1)
+        rows = world.lists[file.extents].rows if file.extents in world.in_trees else file.shown
+        kept = rows[0]
+        if isinstance(kept, Branch):
+            shown = _flattened(world, kept.extents)
+            yield f"truncate {name}", _show(_hold(edited, kept.extents, 1), name, File(0, None, kept.extents, shown))
+            edited = _hold(edited, kept.extents, rules.branches_hold)
+        else:
+            edited, leaf = _new_list(edited, kept)
+            edited = edited._replace(in_trees=edited.in_trees | {leaf})
+            kept = Branch(leaf)
+
+        edited, leaf = _new_list(edited._replace(contents=(*edited.contents, (LIVE, 0))), len(edited.contents))
+        root = len(edited.lists)
+        lists = *edited.lists, Extents((kept, Branch(leaf)))
+        edited = edited._replace(lists=lists, in_trees=edited.in_trees | {leaf, root})
+        yield f"edit {name}", _show(edited, name, File(0, None, root, _flattened(edited, root)))
+
+
+def _may_grow(world: World, file: File, rules: Rules) -> bool:
+    if file.extents in world.in_trees:
+        return not rules.trees_never_grow
+    return world.lists[file.extents].rows == file.shown or not rules.only_the_end_grows
+
+
 def _appends(world: World, rules: Rules) -> Iterator[Step]:
     """New content and one row, in one entry."""
     for name, file in enumerate(world.names):
@@ -213,7 +263,7 @@ def _appends(world: World, rules: Rules) -> Iterator[Step]:
         if file.extents is None:
             made, extents = _new_list(grown, *shown)
             yield f"append to plain {name}", _show(made, name, File(0, None, extents, shown))
-        elif world.lists[file.extents].rows == file.shown or not rules.only_the_end_grows:
+        elif _may_grow(world, file, rules):
             made = _hold(_add_row(grown, file.extents, content), file.extents, 1)
             yield f"append to {name}", _show(made, name, File(0, None, file.extents, shown))
         else:
@@ -242,7 +292,10 @@ def _endings(world: World, rules: Rules) -> Iterator[Step]:
     for extents, (rows, holders) in enumerate(world.lists):
         if rows and holders <= 0:
             less = world._replace(lists=_put(world.lists, extents, Extents(rows[:-1], holders)))
-            yield f"a row of list {extents} ends", _end_content(_refer(less, rows[-1], -1), rows[-1], rules)
+            if isinstance(last := rows[-1], Branch):
+                yield f"a branch of list {extents} ends", _hold(less, last.extents, -rules.branches_let_go)
+            else:
+                yield f"a row of list {extents} ends", _end_content(_refer(less, last, -1), last, rules)
     for content, (state, count) in enumerate(world.contents):
         if state == GARBAGE:
             yield f"{content} is deleted", world._replace(contents=_put(world.contents, content, (DELETED, count)))
@@ -253,6 +306,7 @@ def steps(world: World, rules: Rules) -> Iterator[Step]:
     yield from _builders(world, rules)
     yield from _copies(world, rules)
     yield from _appends(world, rules)
+    yield from _edits(world, rules)
     yield from _endings(world, rules)
 
 
@@ -261,18 +315,19 @@ def broken(world: World) -> str:
     for file in (*world.names, *world.waiting):
         if file is None:
             continue
-        if file.extents is not None and world.lists[file.extents].rows[: len(file.shown)] != file.shown:
-            return f"a file shows {world.lists[file.extents].rows}, not {file.shown}"
+        if file.extents is not None and (found := _flattened(world, file.extents))[: len(file.shown)] != file.shown:
+            return f"a file shows {found}, not {file.shown}"
         if any(world.contents[content][0] != LIVE for content in file.shown):
             return "a file shows bytes that are garbage"
     rows = [row for each in world.lists for row in each.rows]
     for content, (state, _) in enumerate(world.contents):
         if state == LIVE and content not in rows and not _holds(world, content):
             return f"content {content} is kept for nobody"
+    branches = {row.extents for row in rows if isinstance(row, Branch)}
     for extents, (rows, holders) in enumerate(world.lists):
         shown = any(file is not None and file.extents == extents for file in (*world.names, *world.waiting))
         built = world.builder is not None and extents in world.builder
-        if rows and holders > 0 and not shown and not built:
+        if rows and holders > 0 and not shown and not built and extents not in branches:
             return f"list {extents} is kept for nobody"
     return ""
 

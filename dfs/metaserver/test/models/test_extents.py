@@ -3,7 +3,7 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.test.models.extents import APPENDING, COMPOSING, RETRYING, SCOPES, Rules, explore
+from dfs.metaserver.test.models.extents import APPENDING, COMPOSING, EDITING, RETRYING, SCOPES, Rules, explore
 from dfs.test.marks import slow
 
 
@@ -12,8 +12,8 @@ class ExtentsModelTests(SynchronousTestCase):
 
     @slow
     def test_all_rules_keep_the_promise(self):
-        """With every rule in force no order of uploads, copies, appends, deletes and restores loses bytes that a file
-        shows, or keeps bytes that nobody can reach."""
+        """With every rule in force no order of uploads, copies, appends, edits, deletes and restores loses bytes that
+        a file shows, or keeps bytes that nobody can reach."""
         explored = [explore(scope) for scope in SCOPES]
         self.assertEqual([(each.hole, each.road) for each in explored], [("", ())] * len(SCOPES))
         self.assertGreater(sum(each.states for each in explored), 10_000)
@@ -52,3 +52,15 @@ class ExtentsModelTests(SynchronousTestCase):
     def test_list_changes_owner(self):
         """An abort that comes late would destroy the completed file."""
         self.without("list_changes_owner", RETRYING, "a file shows")
+
+    def test_branches_hold(self):
+        """The former version of an edited file would take along the lists that the present one shares."""
+        self.without("branches_hold", EDITING, "a file shows")
+
+    def test_branches_let_go(self):
+        """The lower lists of a tree would be kept for ever."""
+        self.without("branches_let_go", EDITING, "kept for nobody")
+
+    def test_trees_never_grow(self):
+        """An append to a truncated file would show in the middle of its former version."""
+        self.without("trees_never_grow", EDITING, "a file shows")

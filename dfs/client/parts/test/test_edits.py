@@ -1,0 +1,68 @@
+"""Edits where not all is well, on a simulated cluster."""
+
+from random import Random
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client.errors import ChunkUnreadable
+from dfs.client.parts.edits import Edit, Shared
+from dfs.metaserver.cluster.feature_level import FeatureLevel
+from dfs.protocol.errors import BadRequest, PreconditionFailed, UnknownRequest
+from dfs.protocol.values import Properties
+from dfs.simulation.scenarios.scenario import refused
+from dfs.simulation.workload.edited_file import EditedFile
+from dfs.test.test_multipart import on_cluster
+
+OLD = Random(1).randbytes(50_000)
+
+
+async def new_bytes(start, end):
+    if end > 40_000:
+        raise ChunkUnreadable("the rest of the file is lost")
+    return b"n" * (end - start)
+
+
+class EditTests(SynchronousTestCase):
+    @on_cluster
+    async def test_older_cluster(self, fs):
+        """While a metadata server is of the previous release, an edit is made of whole parts, and holes are zeros."""
+
+        async def refuse(*_):
+            raise UnknownRequest("a member is older")
+
+        file = await EditedFile.upload(fs, "file", OLD)
+        self.patch(FeatureLevel, "require", refuse)
+        file.write(10, b"new")
+        file.truncate(60_000)
+        self.assertEqual((await file.store()).holes, 0)
+        self.assertTrue(await self.client.download("file") == file.content)
+
+    @on_cluster
+    async def test_download(self, fs):
+        """A download checks the digest of a few pieces with holes, and accepts that of a tree."""
+        file = await EditedFile.upload(fs, "file", Random(1).randbytes(1 << 20))
+        for count in (1, 12):
+            for number in range(count):
+                file.punch(1000 + number * 9000, 100)
+            self.assertEqual((await file.store()).holes, count * 100)
+            self.assertTrue(await self.client.download("file") == file.content)
+
+    @on_cluster
+    async def test_unreadable_rest(self, fs):
+        """An edit that would store the rest of a content again goes on without that, if it cannot be read."""
+        info = (await EditedFile.upload(fs, "file", OLD)).info
+        rest = [Shared(40_000, 50_000, info, 40_000)]
+
+        await fs.store_edit(Edit("file", info.file_id, 50_000, rest, new_bytes, Properties()))
+        self.assertTrue(await self.client.download("file") == b"n" * 40_000 + OLD[40_000:])
+
+    @on_cluster
+    async def test_refusals(self, fs):
+        """An edit of a former version is refused, and so are ranges that overlap."""
+        file = await EditedFile.upload(fs, "file", OLD)
+        whole = [Shared(0, 50_000, file.info, 0)]
+        edit = Edit("file", file.info.file_id, 50_000, whole, new_bytes, Properties(), holes=[(5, 6)])
+        await refused(fs.store_edit(edit), BadRequest)
+        await fs.upload(b"other", "file", replace=True)
+        file.write(0, b"late")
+        await refused(file.store(), PreconditionFailed)
