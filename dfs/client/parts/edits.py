@@ -300,7 +300,10 @@ class Editor:
         options = evolve(options, properties=with_checksums(edit.properties, None), part=patch_key(edit.version))
         result = await upload_any(self._requests, data, with_reserved_part(self._context, options))
         await self._recipes.add(edit.name)
-        return await self._context.ask(GetPatched(edit.name, FileId(result.file_id)), FileInfo)
+        try:
+            return await self._context.ask(GetPatched(edit.name, FileId(result.file_id)), FileInfo)
+        except PreconditionFailed:  # the caller would take that to mean that nothing was stored
+            raise Unavailable(f"the edit of {edit.name!r} was stored, but was replaced and erased at once") from None
 
     # ---- a large edit
 

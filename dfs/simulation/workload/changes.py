@@ -170,7 +170,7 @@ class Changes:
             await multipart.abort(upload)
 
     async def edit(self, files: Client, dice: Dice, name: str) -> None:
-        """Overwrite a few ranges of a file and perhaps shorten it, as a mount does."""
+        """Overwrite a few ranges of a file, and perhaps shorten it or punch a hole, as a mount does."""
         await self.read(files, name)
         info = await files.stat(name)
         seen = self._versions.get(info.file_id)
@@ -179,8 +179,12 @@ class Changes:
         size = dice.pick([info.size, info.size, 1 + dice.below(info.size)])
         content = bytearray(seen.content[:size])
         shared = []
+        holes = []
         for turn, (start, end) in enumerate(pairwise(sorted({0, size, *(dice.below(size) for _ in range(4))}))):
-            if turn % 2:
+            if turn == 3 and end % 2:
+                content[start:end] = bytes(end - start)
+                holes.append((start, end))
+            elif turn % 2:
                 content[start:end] = dice.content(end - start)
             else:
                 shared.append(Shared(start, end, info, start))
@@ -189,7 +193,7 @@ class Changes:
         async def source(start: int, end: int) -> bytes:
             return new.content[start:end]
 
-        storing = files.store_edit(Edit(name, info.file_id, size, shared, source, _stamped(new.stamp)))
+        storing = files.store_edit(Edit(name, info.file_id, size, shared, source, _stamped(new.stamp), holes=holes))
         await self._change(name, f"edit {new.stamp}", storing, seen.is_in, lambda _: new)
 
     async def set(self, files: Client, dice: Dice, name: str) -> None:

@@ -6,9 +6,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import ChunkUnreadable
 from dfs.client.parts.edits import Edit, Shared
+from dfs.client.parts.recipes import RecipeQueue
 from dfs.metaserver.cluster.feature_level import FeatureLevel
-from dfs.protocol.errors import BadRequest, PreconditionFailed, UnknownRequest
+from dfs.metaserver.tables import queries
+from dfs.protocol.errors import BadRequest, PreconditionFailed, Unavailable, UnknownRequest
 from dfs.protocol.values import Properties
+from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.scenarios.scenario import refused
 from dfs.simulation.workload.edited_file import EditedFile
 from dfs.test.test_multipart import on_cluster
@@ -66,3 +69,17 @@ class EditTests(SynchronousTestCase):
         await fs.upload(b"other", "file", replace=True)
         file.write(0, b"late")
         await refused(file.store(), PreconditionFailed)
+
+    @on_cluster
+    async def test_replaced_at_once(self, fs):
+        """An edit that was stored is not reported as refused, even if its version has ended before it is looked up."""
+
+        async def replace(*_):
+            await fs.upload(b"other", "file", replace=True)
+            store = store_of(self.cluster.leader().program)
+            await self.cluster.until(lambda: not queries.head(store).waiting, 60, "an empty trash")
+
+        file = await EditedFile.upload(fs, "file", OLD)
+        self.patch(RecipeQueue, "add", replace)
+        file.write(0, b"new")
+        self.assertIn("was stored", (await refused(file.store(), Unavailable)).message)
