@@ -14,6 +14,7 @@
     indexes    checks that the replicas which a chunk server lists are on its drive
     sites      checks that the loss of a site is survived as status says
     redundancy checks that present files have their redundancy at rest
+    space      compares the figures of space with the drives, and says when the trash may end early
     owner      what the owner types and sees
     events     the faults and actions that a seed draws
     vpn        the event of a VPN that goes down, without which a machine must reach its own servers

@@ -39,12 +39,14 @@ class Holdings:
     """The pieces of files and the log entries that one drive holds, or several together.
 
     :ivar pieces: all, also those in the quarantine.  ``replicas`` are without those.
+    :ivar lengths: the bytes of each of the ``replicas``.
     :ivar entries: the changes in any member's folder, also in one that is set aside.
     :ivar applied: those of them that are in tables, and not only in a log.
     """
 
     pieces: set[Piece] = field(factory=set)
     replicas: set[Piece] = field(factory=set)
+    lengths: dict[Piece, int] = field(factory=dict)
     entries: set[Change] = field(factory=set)
     applied: set[Change] = field(factory=set)
 
@@ -54,6 +56,7 @@ def together(several: Iterable[Holdings]) -> Holdings:
     for each in several:
         total.pieces |= each.pieces
         total.replicas |= each.replicas
+        total.lengths |= each.lengths
         total.entries |= each.entries
         total.applied |= each.applied
     return total
@@ -110,7 +113,7 @@ class DriveReader:
     """Reads the holdings of drives.  It caches which piece each replica's file holds."""
 
     def __init__(self) -> None:
-        self._pieces: WeakKeyDictionary[Inode, Piece] = WeakKeyDictionary()
+        self._pieces: WeakKeyDictionary[Inode, dict[Piece, int]] = WeakKeyDictionary()
 
     def read(self, drive: Drive, changes: Sequence[Change]) -> Holdings:
         found = Holdings()
@@ -125,23 +128,24 @@ class DriveReader:
     def _read_chunk_folder(self, folder: Folder, found: Holdings) -> None:
         for name, inode in _files_below(folder.entries.get("chunks")):
             if name.endswith(".chunk"):
-                found.replicas.update(self._piece_in(inode))
+                found.lengths |= self._piece_in(inode)
         for _, inode in _files_below(folder.entries.get("quarantine")):
             found.pieces.update(self._piece_in(inode))
         for name, inode in _files_below(folder.entries.get("segments")):
             if (number := number_of(name)) is not None:
                 _read_segment(number, inode.content, found)
+        found.replicas.update(found.lengths)
         found.pieces |= found.replicas
 
-    def _piece_in(self, inode: Inode) -> list[Piece]:
-        """Return the piece that a replica's footer names, in a list that is empty if the file has no footer."""
+    def _piece_in(self, inode: Inode) -> dict[Piece, int]:
+        """Return the piece that a replica's footer names, with its length.  Nothing if the file has no footer."""
         if inode not in self._pieces:
             try:
                 described = footer.decode(bytes(inode.content[-footer.MAX_FOOTER :]), len(inode.content))
             except footer.BadFooter:
-                return []
-            self._pieces[inode] = described.file_id, described.index
-        return [self._pieces[inode]]
+                return {}
+            self._pieces[inode] = {(described.file_id, described.index): described.length}
+        return self._pieces[inode]
 
 
 def _read_segment(number: int, content: bytearray, found: Holdings) -> None:
@@ -152,9 +156,10 @@ def _read_segment(number: int, content: bytearray, found: Holdings) -> None:
             head = segment_format.decode_head(
                 bytes(content[offset : offset + BODY]), RecordLocation(number, offset), None
             )
-        if head is not None and head.kind in (REPLICA, ASIDE):
-            pieces = found.replicas if head.kind == REPLICA else found.pieces
-            pieces.add((head.held.file_id, head.held.index))
+        if head is not None and head.kind == REPLICA:
+            found.lengths[head.held.file_id, head.held.index] = head.held.length
+        elif head is not None and head.kind == ASIDE:
+            found.pieces.add((head.held.file_id, head.held.index))
         offset = offset + PAGE if head is None else head.end
 
 

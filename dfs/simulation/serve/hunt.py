@@ -14,19 +14,17 @@ from twisted.logger import LogEvent
 
 from dfs.client.admin.audit import Gap
 from dfs.client.errors import DFSError
-from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.messages import ProblemKind
-from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import MIN_CHUNK_SIZE
 from dfs.raft.core import OtherHistory
 from dfs.runtime.disk_names import CHUNKS
 from dfs.simulation.checks.logs import LogCheck
-from dfs.simulation.serve import decisions, events, images, mirrors, unequal
-from dfs.simulation.serve.drives import ROOT, Drive
+from dfs.simulation.serve import decisions, events, images, mirrors, space, unequal
+from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.holdings import gives_file, is_shut_out
 from dfs.simulation.serve.indexes import check_indexes
-from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix, with_failing_vpn, with_odd_drives, with_sites
 from dfs.simulation.serve.owner import Owner
@@ -49,11 +47,6 @@ SLOW_LENGTH = 2 * MIN_CHUNK_SIZE + 100
 MAX_MEMBER_NAMES = 12
 MIRROR_CHANCE = 0.15
 MIRROR_CHANCE_OF_MACHINES = 0.6  # few seeds have several, and only those can have a takeover
-
-
-def _is_short(drive: Drive) -> bool:
-    """Whether another program fills the drive, or it is so small that it has no space for the trash."""
-    return bool(drive.files.volume.foreign) or drive.files.free < watermarks_of(drive.capacity).trash
 
 
 class Hunt:
@@ -87,15 +80,12 @@ class Hunt:
             self._violations.append("a member has met another history, although no drive was put back")
 
     def _check_early_end(self, count: int) -> None:
-        """Check that the trash was allowed to end early just now: full drives must leave too few others for a new
-        file.
-        """
-        full = [_is_short(drive) for drive in self.owner.data_drives()]
-        if any(full) and full.count(False) < DEFAULT_COPIES:
+        """Check that the trash was allowed to end early just now."""
+        if objection := space.why_trash_must_stay(self.owner):
+            self._violations.append(f"the trash ended early, although {objection}")
+        else:
             self._ended_early += count
             self.owner.ledger.end_trash()
-        else:
-            self._violations.append("the trash ended early, although the drives have room")
 
     # ---- the steps
 
@@ -130,8 +120,25 @@ class Hunt:
             if mix.smaller_disks and len(self.owner.machines) == 1:
                 self.events["the trash fills the smaller disks"] += 1
                 await unequal.fill_with_trash(self.owner, dice)
+            if is_ordinary:
+                await self._try_space(mix, Dice(self.world.random("space")))
         except (AssertionError, DFSError) as error:
             self._violations.append(f"{type(error).__name__}: {error}")
+
+    async def _try_space(self, mix: Mix, dice: Dice) -> None:
+        """Let edits meet full drives in some runs, and compare the figures of space with the drives.  This comes last,
+        because it empties the trash.
+        """
+        owner = self.owner
+        does_trash_last = mix.lifetimes == Lifetimes()
+        await owner.sleep(DEAD_AFTER)  # in which the leader hears that drives have space again
+        if does_trash_last and dice.chance(0.5):
+            self.events["a file is edited beside outgrown disks"] += await space.edit_beside_outgrown_drives(
+                owner, dice
+            )
+        elif does_trash_last:
+            self.events["former states fill the disks"] += await space.fill_with_edits(owner, dice)
+        await space.check_figures(owner)
 
     async def _begin(self, mix: Mix, dice: Dice) -> None:
         """Found a cluster that has a past: files, and perhaps several leaders."""

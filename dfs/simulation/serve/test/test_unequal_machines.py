@@ -12,7 +12,7 @@ from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.disk_names import disk_of, is_witness, machine_of
 from dfs.serve import members
-from dfs.simulation.serve import unequal
+from dfs.simulation.serve import space, unequal
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.redundancy import check_redundancy, pieces_by_drive
 from dfs.simulation.serve.test.test_recovery import ServeCase
@@ -202,10 +202,30 @@ class SmallMachineTests(UnequalCase):
     @slow
     def test_trash_on_a_small_disk(self):
         """The trash on a small disk gives way to the third copy of present files."""
+        self.logs.observe = self.hunt.observe
         self.do(self.owner.add_machine(3, sizes=[unequal.SMALLER_CAPACITY]))
         self.wait(DEAD_AFTER)
         self.do(unequal.fill_with_trash(self.owner, Dice(Random(0))))
         self.assertEqual(self.do(self.owner.erased()), ["files/00"])
+        self.assertEqual(self.hunt.violations, [])
+
+    @slow
+    def test_edits_beside_a_small_disk(self):
+        """Small edits of a large file cost no deleted file, where the trash cannot make room for the copies."""
+        self.logs.observe = self.hunt.observe
+        self.do(self.owner.add_machine(3, sizes=[unequal.SMALLER_CAPACITY]))
+        self.wait(DEAD_AFTER)
+        self.do(space.edit_beside_outgrown_drives(self.owner, Dice(Random(0))))
+        self.assertEqual((self.hunt.violations, self.do(self.owner.erased())), ([], []))
+        self.do(space.check_figures(self.owner))
+
+    @slow
+    def test_trash_of_an_edited_file(self):
+        """As many former states give way as a writer needs, however large a file they show."""
+        self.logs.observe = self.hunt.observe
+        self.machine(1)
+        self.assertTrue(self.do(space.fill_with_edits(self.owner, Dice(Random(0)))))
+        self.assertEqual(self.hunt.violations, [])
 
     @slow
     def test_scheme_for_the_other_machines(self):
