@@ -150,7 +150,7 @@ async def trees_are_recovered(env: Environment) -> None:
         image.files = await env.client.enter()
         await _check_files(env, image.files)
         image.info = await image.files.stat("image")
-    await _check_all_is_freed(env, image.files)
+    await _check_all_is_freed(env, env.client.files)
 
 
 async def trees_are_healed(env: Environment) -> None:
