@@ -6,6 +6,7 @@
 - :mod:`~dfs.mount.namespace`: names, folders and attributes; :mod:`~dfs.mount.listing`: an open folder;
 - :mod:`~dfs.mount.files`: open files, and when they are stored; :mod:`~dfs.mount.local_copy`: their bytes until then;
 - :mod:`~dfs.mount.pace`: when changes are stored although no program has asked for it;
+- :mod:`~dfs.mount.holes`: where an open file has holes;
 - :mod:`~dfs.mount.snapshots`: the read-only folder ``.snapshot``;
 - :mod:`~dfs.mount.kept_copies`: reports the local copies that were not stored;
 - :mod:`~dfs.mount.xattrs`: extended attributes; :mod:`~dfs.mount.quotas`: refuses writes that would not fit;

@@ -18,7 +18,18 @@ from dfs.client.errors import DFSError, Unavailable
 from dfs.mount.callers import KILLED, TERMINATING_SIGNALS, UNKNOWN, has_signal, process_of
 from dfs.mount.files import PASSED_ON, OpenFile
 from dfs.mount.inodes import Holding, Inode
-from dfs.mount.operations import AT_ONCE, BLOCK, MAX_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
+from dfs.mount.operations import (
+    AT_ONCE,
+    BLOCK,
+    LSEEK,
+    MAX_WRITE,
+    OPERATIONS,
+    RENAME,
+    RENAME2,
+    WRITE,
+    Operations,
+    Request,
+)
 from dfs.protocol.values import StoreReason
 from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.concurrency import gather, pause
@@ -201,7 +212,9 @@ class Channel:
         try:
             if operation == WRITE and self._operations.before_write(request, *fields):
                 await self._invalidate()
-            if operation == WRITE and not fields[-1] & os.O_DSYNC:  # it uses no name, so it needs no turn
+            if operation == LSEEK and self._operations.before_seek(request, *fields):
+                await self._invalidate()
+            if operation == WRITE and not self._operations.write_stores(*fields):  # it needs no turn
                 body = await self._operations.write(request, *fields)
             else:
                 moved = request.inode.child(request.names[0]) if operation in (RENAME, RENAME2) else None

@@ -3,7 +3,7 @@
 | what was done to the file | how it is stored |
 |---|---|
 | only writes with O_APPEND | as an append, so that several machines can write one log |
-| a large file was edited, or copied | as an edit: the changed ranges are sent, and the others are shared |
+| a large file was edited or copied, or a file has holes | as an edit: only the changed ranges are sent |
 | anything else | whole; if it is written from start to end, the upload runs beside the writing |
 
 Every store but that of a ``close`` is a draft (doc/adr/drafts.md).  Changes that wait for long are stored unasked
@@ -51,6 +51,7 @@ from dfs.client.upload.begin import LateProperties
 from dfs.client.upload_route import Uploadable
 from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
+from dfs.mount.holes import find_data, find_hole, hole_bytes
 from dfs.mount.inodes import CACHE_SECONDS, Holding, Inode, Inodes, refusal, type_of
 from dfs.mount.local_copy import RANGES, TAIL_BYTES, CopyFolder, CopySource, LocalCopy, StoredRange
 from dfs.mount.pace import Pace
@@ -67,6 +68,7 @@ MAX_WRITERS = 64  # processes that are told apart for one file
 MAX_IN_MEMORY = 256 << 10  # bytes that are read at once and uploaded from memory
 MAX_UNSHARED = 256 << 10  # so many stored bytes are fetched and sent again, which costs less than sharing them
 MAX_RANGES = 4096  # unchanged ranges that are told apart in one file
+MAX_GIVEN_UP = 64 << 10  # bytes of such a range that are rather sent again than that the file is stored for it
 MAX_COPIED = 1 << 30  # bytes of one copy_file_range, whose answer has 32 bits
 STORE_PATIENCE = 3600.0  # seconds that a store waits for the cluster: enough for a reboot
 PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
@@ -279,10 +281,45 @@ class Files:
         if not (other or inode.version):
             return b""
         async with Holding(self._inodes.reactor, handle.lock.acquire(), handle.lock.release):
-            if handle.reader is None or handle.reader.info.file_id != (other.file_id if other else inode.version):
-                handle.reader = await self._reader(self._client, inode, other)
-            handle.reader.seek(offset)
-            return await handle.reader.read(length)
+            reader = await self._reader_of(handle, other)
+            reader.seek(offset)
+            return await reader.read(length)
+
+    async def _reader_of(self, handle: Handle, other: FileInfo | None) -> RemoteFile:
+        """The handle's reader, for its own or an ``other`` file.  The caller holds the handle's lock."""
+        inode = handle.file.inode
+        if handle.reader is None or handle.reader.info.file_id != (other.file_id if other else inode.version):
+            handle.reader = await self._reader(self._client, inode, other)
+        return handle.reader
+
+    def hole_bytes(self, inode: Inode) -> int:
+        """The bytes of a file that lie in holes.  While it has changes, this may be too few."""
+        file = self.opened.get(inode) if inode.is_dirty else None
+        return inode.holes if file is None or file.copy is None else hole_bytes(file.copy, file.stored, inode.holes)
+
+    async def seek(self, handle: Handle, offset: int, to_hole: bool) -> int:
+        """The next offset in a hole, or else outside one, as for ``lseek``.  Raises ENXIO."""
+        file = handle.file
+        inode = file.inode
+
+        async def in_stored(other: FileInfo | None, at: int, to_hole: bool) -> int:
+            is_only_local = inode.is_removed and inode.is_dirty  # the cluster may have let go of it
+            if is_only_local or not (other.holes if other else inode.holes):
+                return (other.size if other else file.stored) if to_hole else at
+            async with Holding(self._inodes.reactor, handle.lock.acquire(), handle.lock.release):
+                reader = await self._reader_of(handle, other)
+                return await (reader.seek_hole(at) if to_hole else reader.seek_data(at))
+
+        async with self._inodes.locked(inode.dentry):
+            if file.error:
+                raise refusal(file.error)
+            copy = file.copy or LocalCopy(self._copies, inode.name, inode.size)
+            if offset >= copy.size:
+                raise refusal(errno.ENXIO)
+            found = await (find_hole if to_hole else find_data)(copy, offset, in_stored)
+            if found == copy.size and not to_hole:
+                raise refusal(errno.ENXIO)
+            return found
 
     async def _reader(self, client: Client, inode: Inode, other: FileInfo | None = None) -> RemoteFile:
         client = inode.view.client if inode.view else client
@@ -339,8 +376,29 @@ class Files:
                 await self._copy(file).truncate(size)
             else:
                 await self._discard(file)
-                file.stored = 0
+                file.stored = file.inode.holes = 0
                 file.is_sequential = True
+            self._modified(file, thread)
+
+    async def allocate(self, file: OpenFile, start: int, end: int, grows: bool, clears: bool, thread: int) -> None:
+        """Do what ``fallocate`` asks for a range.  No space is set aside, because each write takes new space.
+
+        :param grows: the file is to reach the range's end.
+        :param clears: the range is to be a hole.
+        """
+        if grows and end > MAX_FILE_SIZE:
+            raise refusal(errno.EFBIG)
+        if grows and end > file.inode.size:
+            await self.truncate(file, end, thread)
+        if not clears or start >= file.inode.size:
+            return
+        await self.quotas.admit(file.inode, file.inode.size)
+        async with self._changing(file):
+            file.is_appended = file.is_sequential = False
+            await self._cancel_early(file)
+            await self._prepare(file, start)
+            await self._limit_ranges(file)
+            await self._copy(file).punch(start, min(end, file.inode.size))
             self._modified(file, thread)
 
     async def copy_range(
@@ -389,11 +447,17 @@ class Files:
         is a removed one, which the cluster keeps only for a while.
         """
         copy = self._copy(file)
-        if offset < copy.size - TAIL_BYTES or (file.early is not None and offset <= file.early.source.taken):
+        if abs(offset - copy.size) > TAIL_BYTES or (file.early is not None and offset <= file.early.source.taken):
             file.is_sequential = False
             await self._cancel_early(file)
         if offset < file.stored and (file.stored <= MAX_UNSHARED or file.inode.is_removed):
             await self._fetch(self._client, file, 0, file.stored)
+
+    def is_crowded(self, file: OpenFile) -> bool:
+        """Whether a file has so many ranges, all of them long, that it should be stored before its next change."""
+        if file.copy is None or len(file.copy.stored) < MAX_RANGES or file.inode.is_removed or file.is_refused:
+            return False
+        return all(each.length > MAX_GIVEN_UP for each in file.copy.stored)
 
     async def _limit_ranges(self, file: OpenFile) -> None:
         """Give up the shortest unchanged range if there are too many.  Each write can add one."""
@@ -418,8 +482,16 @@ class Files:
 
         for missing in copy.missing(start, end):
             at = missing.start
+            shift = missing.offset - missing.start
             reader = await self._reader(client, file.inode, missing.file)
-            await reader.stream(fill, missing.offset, missing.end - missing.start)
+            while at < missing.end:
+                data_at = min(await reader.seek_data(at + shift) - shift, missing.end)
+                if data_at > at:
+                    await copy.fill_hole(at, data_at)
+                    at = data_at
+                else:
+                    data_end = min(await reader.seek_hole(at + shift) - shift, missing.end)
+                    await reader.stream(fill, at + shift, data_end - at)
         if start == 0 and not copy.missing(end):
             await copy.mark_whole()
 
@@ -483,7 +555,7 @@ class Files:
                 # The user's changes are of little use without the version that they were made to.
                 with suppress(DFSError, DiskError, OSError):  # then the warning says which bytes the copy has
                     await self._fetch_all(self._client, file)
-        file.inode.version = 0
+        file.inode.version = file.inode.holes = 0
         file.inode.is_outdated = True
         await self._leave_copy(file, reason)
 
@@ -648,7 +720,8 @@ class Files:
         early = file.early
         if file.is_appended:
             await self._append(file, file.draft(reason))
-        elif sum(each.end - each.start for each in self._copy(file).stored) > MAX_UNSHARED:
+        elif self._is_edit(file):
+            await self._cancel_early(file)
             await self._edit(file, file.draft(reason))
         elif early is not None and early.name == inode.name and not early.result.called:
             await self._finish_early(file, early)
@@ -656,6 +729,12 @@ class Files:
         else:
             await self._replace(file, file.draft(reason))
         return reason is not StoreReason.CLOSED
+
+    def _is_edit(self, file: OpenFile) -> bool:
+        """Whether a file has holes to keep, or enough bytes that need not be sent."""
+        copy = self._copy(file)
+        has_holes = any((each.file or file.inode).holes for each in copy.stored) or bool(copy.holes())
+        return has_holes or sum(each.length for each in copy.stored) > MAX_UNSHARED
 
     async def _finish_early(self, file: OpenFile, early: EarlyUpload) -> None:
         early.source.end(self._copy(file).size)
@@ -672,6 +751,7 @@ class Files:
 
     def _replaced(self, inode: Inode, result: UploadResult) -> None:
         inode.version = result.file_id
+        inode.holes = 0
         inode.properties = self._properties(inode)
 
     async def _append(self, file: OpenFile, draft: Draft | None) -> None:
@@ -722,10 +802,12 @@ class Files:
         shared = [
             Shared(each.start, each.end, each.file or await self._info(client, inode), each.offset)
             for each in copy.stored
+            if not each.is_hole
         ]
         properties = self._properties(inode)
-        options = self._replication(inode), self.options.chunk_size, draft
-        info = await client.store_edit(Edit(inode.name, inode.version, copy.size, shared, source, properties, *options))
+        options = self._replication(inode), self.options.chunk_size
+        edit = Edit(inode.name, inode.version, copy.size, shared, source, properties, *options)
+        info = await client.store_edit(evolve(edit, holes=copy.holes(), draft=draft))
         inode.properties = properties
         self._inodes.update(inode, info)
 

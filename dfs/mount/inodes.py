@@ -144,6 +144,7 @@ class Inode:
     :ivar number: the kernel's name for it.
     :ivar serial: its ``st_ino``.
     :ivar replaced_size: while it is dirty, the size of the version that is stored.
+    :ivar holes: the bytes of the stored version that lie in holes.
     :ivar version: the file id, that of its marker for a folder; 0 while nothing is stored.
     :ivar info: the version as the cluster last told it; this mount may have stored another since.
     :ivar edited_at: when this mount last changed it, by the reactor's clock.  Older answers of the cluster are void.
@@ -165,6 +166,7 @@ class Inode:
     accessed_ns: int | None = None
     size: int = 0
     replaced_size: int = 0
+    holes: int = 0
     version: int = 0
     info: FileInfo | None = None
     lookups: int = 0
@@ -338,7 +340,7 @@ class Inodes:
             inode.modified_ns = properties.modified_ns
         inode.info = info
         inode.properties = properties
-        inode.version, inode.size = (info.file_id, info.size) if info else (0, 0)
+        inode.version, inode.size, inode.holes = (info.file_id, info.size, info.holes) if info else (0, 0, 0)
 
     def is_ahead(self, inode: Inode, asked_at: float) -> bool:
         """Whether this mount may have changed the inode since the cluster was asked at ``asked_at``, so that the answer

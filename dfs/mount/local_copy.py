@@ -4,8 +4,11 @@ A write is in the local copy before it is answered, so a mount that is killed lo
 
 The copy of an edited file is sparse: what did not change stays in the cluster.  A text file beside it, named like it
 with RANGES at the end, tells the user which bytes it holds.  Each line has the offset and the length of one range.
+
+A hole is a range of zeros that is stored nowhere.  Growing a file makes one, and so does punching.
 """
 
+import errno
 import fcntl
 import os
 import tempfile
@@ -19,8 +22,8 @@ from typing import NamedTuple
 from zope.interface import implementer
 
 from dfs.client.upload.sources import FileBody, IResizableSource
-from dfs.disk.real import RealDisk, RealFile
-from dfs.disk.sparse import BLOCK, write_sparse
+from dfs.disk.real import KEEP_SIZE, PUNCH_HOLE, RealDisk, RealFile, fallocate
+from dfs.disk.sparse import BLOCK, ZEROS, write_sparse
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.flow_switch import FlowSwitch
@@ -30,6 +33,8 @@ TAIL_BYTES = 256 << 10
 """Bytes at the end of a copy that its upload leaves for later, because programs often go back a little."""
 
 RANGES = ".ranges"
+
+MIN_HOLE = 4096  # fewer zeros are stored as bytes
 
 MAX_INLINE_BYTES = 128 << 10
 MAX_INLINE_SECONDS = 0.002
@@ -74,7 +79,7 @@ def abandoned(folder: str) -> list[str]:
 
 
 class StoredRange(NamedTuple):
-    """The bytes from ``start`` to ``end`` of a copy, which the cluster has too.
+    """The bytes from ``start`` to ``end`` of a copy, which need not be sent: the cluster has them, or they are a hole.
 
     :ivar file: has them from ``offset`` on.  None stands for the stored version of the file itself.
     :ivar is_missing: they are in the cluster only.
@@ -85,11 +90,16 @@ class StoredRange(NamedTuple):
     file: FileInfo | None
     offset: int
     is_missing: bool
+    is_hole: bool = False
+
+    @property
+    def length(self) -> int:
+        return self.end - self.start
 
     def cut(self, start: int, end: int) -> StoredRange:
         """The part of this range that lies between ``start`` and ``end``."""
         start = max(start, self.start)
-        return StoredRange(start, min(end, self.end), self.file, self.offset + start - self.start, self.is_missing)
+        return self._replace(start=start, end=min(end, self.end), offset=self.offset + start - self.start)
 
 
 class LocalCopy:
@@ -118,6 +128,18 @@ class LocalCopy:
         end = self.size if end is None else end
         return [each.cut(start, end) for each in self.stored[self._overlap(start, end)] if each.is_missing]
 
+    def holes(self) -> list[tuple[int, int]]:
+        """The start and the end of each hole that was made since the copy was stored."""
+        return [(each.start, each.end) for each in self.stored if each.is_hole and each.length >= MIN_HOLE]
+
+    def range_at(self, offset: int) -> tuple[StoredRange | None, int]:
+        """The stored range from ``offset`` on and its end.  For a changed byte, None and the end of the change."""
+        index = bisect_right(self.stored, offset, key=lambda each: each.end)
+        if index == len(self.stored):
+            return None, self.size
+        found = self.stored[index]
+        return (found.cut(offset, found.end), found.end) if found.start <= offset else (None, found.start)
+
     async def read(self, offset: int, length: int) -> bytes:
         """Read a range of the copy.  None of it may be missing."""
         if offset >= self.size:
@@ -128,12 +150,32 @@ class LocalCopy:
 
     async def write(self, offset: int, data: memoryview) -> None:
         end = offset + len(data)
+        former = self.size
         await self._write(offset, data)
-        await self._change(min(offset, self.size), end, max(self.size, end))
+        await self._change(min(offset, former), end, max(former, end))
+        self._add_hole(former, offset)
 
     async def truncate(self, size: int) -> None:
-        await self._folder.run(self.size, lambda: self._opened().truncate(size))
-        await self._change(min(size, self.size), max(size, self.size), size)
+        former = self.size
+        await self._folder.run(former, lambda: self._opened().truncate(size))
+        await self._change(min(size, former), max(size, former), size)
+        self._add_hole(former, size)
+
+    async def punch(self, start: int, end: int) -> None:
+        """Make a hole of a range within the copy."""
+        await self._write_zeros(start, end)
+        await self._change(start, end, self.size)
+        self._add_hole(start, end)
+
+    def _add_hole(self, start: int, end: int) -> None:
+        """Note that a changed range is a hole.  It is joined with the holes beside it."""
+        if start >= end:
+            return
+        for each in self.stored[self._overlap(start - 1, end + 1)]:
+            if each.is_hole:
+                start, end = min(start, each.start), max(end, each.end)
+        if end - start >= MIN_HOLE:
+            self._replace(start, end, [StoredRange(start, end, None, start, False, True)])
 
     async def share(self, start: int, end: int, file: FileInfo, offset: int) -> None:
         """Let a range be that of a stored file from ``offset`` on, without fetching it."""
@@ -149,12 +191,20 @@ class LocalCopy:
                 start, offset = whole.start, whole.offset
         self._replace(start, end, [StoredRange(start, end, file, offset, True)])
         await self._note(former, max(former, start))
+        self._add_hole(former, start)
 
     async def fill(self, offset: int, data: memoryview) -> None:
         """Put in missing bytes that were fetched."""
         await self._write(offset, data)
-        end = offset + len(data)
-        self._replace(offset, end, [each._replace(is_missing=False) for each in self.missing(offset, end)])
+        self._mark_fetched(offset, offset + len(data))
+
+    async def fill_hole(self, start: int, end: int) -> None:
+        """Put in missing bytes that are a hole in the cluster."""
+        await self._write_zeros(start, end)
+        self._mark_fetched(start, end)
+
+    def _mark_fetched(self, start: int, end: int) -> None:
+        self._replace(start, end, [each._replace(is_missing=False) for each in self.missing(start, end)])
 
     def unshare(self, start: int, end: int) -> None:
         """Let a range count as changed.  None of it may be missing."""
@@ -196,6 +246,19 @@ class LocalCopy:
 
         await self._folder.run(len(data), write)
 
+    async def _write_zeros(self, start: int, end: int) -> None:
+        def write() -> None:
+            file = self._opened()
+            try:
+                fallocate(self._descriptor, PUNCH_HOLE | KEEP_SIZE, start, end - start)
+            except OSError as error:
+                if error.errno != errno.EOPNOTSUPP:
+                    raise
+                for offset in range(start, end, BLOCK):
+                    write_sparse(file, [memoryview(ZEROS)[: end - offset]], offset)
+
+        await self._folder.run(end - start, write)
+
     async def _change(self, start: int, end: int, size: int) -> None:
         """Note that the bytes from ``start`` to ``end`` have changed, and that the copy now has this size."""
         is_edit = bool(self.stored and self.stored[self._overlap(start, end)])
@@ -222,8 +285,9 @@ class LocalCopy:
     def _changed(self) -> Iterator[tuple[int, int]]:
         start = 0
         for each in self.stored:
-            yield start, each.start
-            start = each.end
+            if not each.is_hole:
+                yield start, each.start
+                start = each.end
         yield start, self.size
 
     def _remove_list(self, file: RealFile) -> None:

@@ -22,5 +22,9 @@ def copy_file_range(source, target, length):
     return checked(libc.copy_file_range(source, None, target, None, c_size_t(length), 0))
 
 
+def fallocate(descriptor, mode, offset, length):
+    checked(libc.fallocate64(descriptor, mode, c_int64(offset), c_int64(length)))
+
+
 def pwrite(descriptor, data, offset, flags):
     return checked(libc.pwritev2(descriptor, byref(Vector(data, len(data))), 1, c_int64(offset), flags))

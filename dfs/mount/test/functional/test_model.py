@@ -13,6 +13,7 @@ from pathlib import Path
 from random import Random
 
 from dfs.mount.test.functional.mounts import MountCase, outlast_cache
+from dfs.mount.test.functional.system_calls import fallocate
 
 SEEDS = range(*map(int, os.environ.get("MOUNT_SEEDS", "0:4").split(":")))
 TURNS, CALLS = 3, 120
@@ -52,6 +53,26 @@ class Side:
 
     def ftruncate(self, index, size):
         os.ftruncate(self.descriptors[index], size)
+
+    def fallocate(self, index, mode, offset, length):
+        fallocate(self.descriptors[index], mode, offset, length)
+
+    def read_sparsely(self, index):
+        """The file's bytes, for a program that takes the holes that ``lseek`` reports for zeros."""
+        descriptor = self.descriptors[index]
+        content = bytearray(os.fstat(descriptor).st_size)
+        os.read(descriptor, 0)  # fails unless it is open for reading
+        end = 0
+        while end < len(content):
+            try:
+                start = os.lseek(descriptor, end, os.SEEK_DATA)
+            except OSError as error:
+                if error.errno != errno.ENXIO:
+                    raise
+                break
+            end = os.lseek(descriptor, start, os.SEEK_HOLE)
+            content[start:end] = os.pread(descriptor, end - start, start)
+        return content
 
     def fsync(self, index):
         os.fsync(self.descriptors[index])
@@ -114,7 +135,8 @@ def draw(random, flags):
         index = random.randrange(len(flags))
         calls += [("write", index, random.randrange(1000), choice(SIZES), offset)] * 8
         calls += [("read", index, choice(SIZES), offset)] * 4 + [("close", index)] * 3
-        calls += [("ftruncate", index, offset), ("fsync", index), ("fstat", index)]
+        calls += [("ftruncate", index, offset), ("fsync", index), ("fstat", index), ("read_sparsely", index)]
+        calls += [("fallocate", index, choice((0, 1, 3, 3)), offset, choice(SIZES))] * 2  # 1 keeps the size, 3 punches
         if flags[index] & (os.O_ACCMODE | os.O_APPEND) == os.O_RDWR:
             calls += [("change_mapped", index, offset)] * 2
     return choice(calls)
