@@ -16,6 +16,7 @@
     redundancy checks that present files have their redundancy at rest
     space      compares the figures of space with the drives, and says when the trash may end early
     owner      what the owner types and sees
+    open_files the owner's programs, which edit, append, copy and keep files open
     events     the faults and actions that a seed draws
     vpn        the event of a VPN that goes down, without which a machine must reach its own servers
     slowness   the event of a slow drive, which must slow nobody

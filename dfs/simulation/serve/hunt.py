@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from attrs import evolve
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.logger import LogEvent
 
 from dfs.client.admin.audit import Gap
@@ -27,6 +27,7 @@ from dfs.simulation.serve.indexes import check_indexes
 from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix, with_failing_vpn, with_odd_drives, with_sites
+from dfs.simulation.serve.open_files import Programs
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.serve.redundancy import check_redundancy
 from dfs.simulation.serve.rest import Rest, Work
@@ -61,14 +62,17 @@ class Hunt:
         self.owner = Owner(world)
         self.events: Counter[str] = Counter()
         self.operations: Counter[str] = Counter()
+        self._programs = Programs(self.owner, self.operations)
         self._keep = keep
         self._violations: list[str] = []
         self._uploads: list[Deferred[bool]] = []
+        self._programs_work: Deferred[None] = succeed(None)
         self._ended_early = 0  # files of the trash
 
     @property
     def violations(self) -> list[str]:
-        return [*self.owner.ledger.violations, *self.owner.served.violations, *self._violations]
+        owner = self.owner
+        return [*owner.ledger.violations, *owner.served.violations, *self._programs.violations, *self._violations]
 
     def observe(self, event: LogEvent) -> None:
         """Watch the product's log, and check the events that are allowed only for a reason, such as an early end of the
@@ -171,6 +175,12 @@ class Hunt:
         serving = await owner.inspect_machines()
         if serving:
             await self._work(dice.pick(serving), dice)
+            if mix.is_ordinary:
+                programs = Dice(self.world.random(f"programs {step}"))
+                await self._programs_work
+                await self._programs.work(programs.pick(serving), programs)
+                if programs.chance(0.5):  # they go on during the step's event
+                    self._programs_work = Deferred.fromCoroutine(self._programs.work(programs.pick(serving), programs))
             if dice.chance(mix.slow_uploads):
                 upload = owner.store_slowly(dice.pick(serving), dice.content(SLOW_LENGTH), dice.pick([1.0, 4.0, 15.0]))
                 self._uploads.append(Deferred.fromCoroutine(upload))
@@ -234,6 +244,7 @@ class Hunt:
         owner = self.owner
         self.world.note("step last: all is mended")
         self._mend()
+        await self._programs_work
         for upload in self._uploads:
             self.operations["slow upload"] += await upload
         if not owner.ledger.is_whole:
@@ -254,7 +265,8 @@ class Hunt:
             found = await owner.read_all(client)
             gaps: list[Gap] = []
             lines = [line async for line in client.users.audit(missed=lambda member, error: None, gap=gaps.append)]
-        owner.ledger.check_end(state, found)
+        self._programs.check_end(found)
+        owner.ledger.check_end(state, {name: each for name, each in found.items() if name not in self._programs.files})
         owner.ledger.check_audit_log(state, lines, admits_gap=any(not gap.member for gap in gaps))
         await self._check_trash()
         self._check_disks()
