@@ -117,6 +117,7 @@ class OpenFile:
     :ivar checked_at: when its name was last seen to be that of a regular file, by the reactor's clock.
     :ivar writers: the processes that changed it; ``thread`` is the thread that did so last.
     :ivar drafters: the processes that wrote the stored version, if that is a draft of this open file.
+    :ivar changers: how many handles have changed it so far.  ``stored_changers`` is that number at the last store.
     :ivar pace: None while there is nothing to store unasked.
     :ivar is_refused: the user was told that an unasked store was refused.
     :ivar is_emptied: O_TRUNC is the only change.
@@ -133,6 +134,8 @@ class OpenFile:
     writers: set[int] = Factory(set)
     thread: int | None = None
     drafters: set[int] = Factory(set)
+    changers: int = 0
+    stored_changers: int = 0
     pace: Pace | None = None
     is_refused: bool = False
     is_appended: bool = True
@@ -147,8 +150,11 @@ class OpenFile:
         return self.writers or self.drafters
 
     def draft(self, reason: StoreReason) -> Draft | None:
-        """How the next store is marked."""
-        return Draft(reason, bool(self.drafters)) if self.drafters or reason is not StoreReason.CLOSED else None
+        """How the next store is marked.  After the first change through another ``open`` it supersedes no draft, so
+        that the past keeps the state from before that.
+        """
+        continues = bool(self.drafters) and self.changers == self.stored_changers
+        return Draft(reason, continues) if continues or reason is not StoreReason.CLOSED else None
 
     def check_wanted(self) -> None:
         """Raises Unwanted if the file is being removed.  A commit is never cancelled: it might arrive all the same."""
@@ -173,7 +179,14 @@ class Handle:
     reader: RemoteFile | None
     losses: int
     is_synced: bool = False
+    has_changed: bool = False
     lock: Lock = Factory(Lock)
+
+    def for_change(self) -> OpenFile:
+        """Note that the file is about to be changed through this handle, and return it."""
+        self.file.changers += not self.has_changed
+        self.has_changed = True
+        return self.file
 
 
 class Files:
@@ -410,7 +423,7 @@ class Files:
         written file gets.  The kernel then reads and writes the bytes.
         """
         origin = source.file.inode
-        file = target.file
+        file = target.for_change()
         length = min(length, origin.size - offset, MAX_COPIED)
         is_crowded = file.copy is not None and len(file.copy.stored) >= MAX_RANGES
         if length <= MAX_UNSHARED or target.is_synced or is_crowded or file.inode.is_removed or origin.is_dirty:
@@ -640,14 +653,16 @@ class Files:
     async def _store(self, file: OpenFile, reason: StoreReason) -> None:
         inode = file.inode
         copy = self._copy(file)
-        is_draft = await self._until_stopped(self._send(file, reason))
+        changers = file.changers
+        inode.is_draft = await self._until_stopped(self._send(file, reason))
 
         inode.is_dirty = False
         inode.edited_at = self._inodes.reactor.seconds()
         file.stored = inode.size
         file.checked_at = inode.edited_at
         file.is_emptied = file.is_refused = False
-        file.drafters = (file.writers or {UNKNOWN}) if is_draft else set()
+        file.drafters = (file.writers or {UNKNOWN}) if inode.is_draft else set()
+        file.stored_changers = changers
         file.writers = set()
         file.thread = None
         file.pace = None
@@ -661,6 +676,7 @@ class Files:
         """Make the stored draft an ordinary version.  Its bytes are safe, so the program hears of no failure."""
         inode = file.inode
         file.drafters = set()
+        inode.is_draft = False
         try:
             await self._until_stopped(self._storing.close_draft(inode.name, inode.version))
         except DFSError as error:

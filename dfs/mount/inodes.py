@@ -152,6 +152,7 @@ class Inode:
     :ivar readers: how many handles have it open for reading.
     :ivar cached: the kernel has no pages of it from this offset on.
     :ivar is_dirty: it has changes that are not stored.
+    :ivar is_draft: this mount has stored it as a draft, and has not closed that.
     :ivar is_outdated: its name leads to another version, or to nothing.
     :ivar view: the snapshot that it is part of; None in the present.
     """
@@ -175,6 +176,7 @@ class Inode:
     readers: int = 0
     cached: int = 0
     is_dirty: bool = False
+    is_draft: bool = False
     is_outdated: bool = False
     children: dict[str, Dentry] = Factory(dict)
     view: View | None = None

@@ -31,7 +31,7 @@ class Allowance:
 
     :ivar quota: None if there is none, or if it is not known.
     :ivar used: the bytes that count against it, with those that open files will add.
-    :ivar keeps_versions: a file that is replaced goes on counting.
+    :ivar keeps_versions: a file that is replaced goes on counting, unless it is a draft.
     :ivar answered_at: None while the cluster is being asked.
     :ivar waiting: the pauses of those who wait for that.
     """
@@ -45,7 +45,7 @@ class Allowance:
 
     def growth(self, inode: Inode, size: int) -> int:
         """The bytes that storing a file with this size would add to the usage."""
-        if self.keeps_versions:
+        if self.keeps_versions and not inode.is_draft:
             return size
         return size - (inode.replaced_size if inode.is_dirty else inode.size)
 

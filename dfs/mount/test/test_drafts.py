@@ -1,5 +1,6 @@
 """Files that stay open on a mount, on a simulated cluster and without the kernel."""
 
+import errno
 import os
 from tempfile import TemporaryDirectory
 
@@ -15,7 +16,7 @@ from dfs.metaserver.tables import queries, schema
 from dfs.mount import files, pace
 from dfs.mount.callers import UNKNOWN
 from dfs.mount.namespace import Namespace
-from dfs.mount.test.test_edits import NEW, OLD, Mount
+from dfs.mount.test.test_edits import NEW, OLD, Mount, errno_of
 from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages import HistorySettings, SetHistory
 from dfs.protocol.values import MIN_CHUNK_SIZE
@@ -139,6 +140,31 @@ class DraftTests(SynchronousTestCase):
         await mount.files.release(handle)
 
     @on_mount
+    async def test_second_open(self, mount):
+        """The past keeps the state from before another program truncates an open log, but not for a mere ``open``."""
+        handle = await mount.create("a/log")
+        await self.grow(mount, handle, 2)
+        idle = await mount.files.open(handle.file.inode, os.O_RDWR)
+        await self.grow(mount, handle, 2)
+        await Namespace(self.fs, mount.inodes, mount.files).truncate(handle.file.inode, 0)
+        self.assertEqual(await self.trash(), [1, 4])
+        for each in (idle, handle):
+            await mount.files.release(each)
+
+    @on_mount
+    async def test_quota_with_versions(self, mount):
+        """The mount does not reckon that a draft will go on counting as a version."""
+        await self.fs.versions.enable("a")
+        await self.fs.folders.set_quota("a", 150)
+        handle = await mount.create("a/file")
+        await mount.write(handle, 0, bytes(100))
+        await mount.files.sync(handle)
+        await mount.files.quotas.admit(handle.file.inode, 101)
+        await mount.files.release(handle)
+        await pause(self.reactor, 2)
+        self.assertEqual(await errno_of(mount.files.quotas.admit(handle.file.inode, 101)), errno.EDQUOT)
+
+    @on_mount
     async def test_open_reader(self, mount):
         """A reader keeps a superseded draft for the grace.  Then it is gone."""
         handle = await mount.create("a/file")
@@ -202,7 +228,7 @@ class DraftTests(SynchronousTestCase):
         """Returns the result of the removal, and how many chunks the store sent."""
         mount.files.options = files.WriteOptions(self.folder, None, MIN_CHUNK_SIZE)
         handle = await mount.open(name)
-        for offset in reversed(range(len(OLD) // 2, 40 * len(NEW), len(NEW))):
+        for offset in reversed(range(len(OLD) // 2, 60 * len(NEW), len(NEW))):
             await mount.write(handle, offset, NEW)
         before = queries.head(self.tables()).chunks
         closing = Deferred.fromCoroutine(mount.files.release(handle))
@@ -228,4 +254,4 @@ class DraftTests(SynchronousTestCase):
         self.patch(type(self.fs), "delete", lambda *_: fail(Forbidden("no")))
         with self.assertRaises(Forbidden):
             await self.remove_while_storing(mount, "a/file")
-        self.assertTrue(await mount.stored("a/file") == OLD[: len(OLD) // 2] + 40 * NEW)
+        self.assertTrue(await mount.stored("a/file") == OLD[: len(OLD) // 2] + 60 * NEW)

@@ -51,7 +51,7 @@ class Mount:
         return await self.files.open(inode, os.O_RDWR, is_fresh=True)
 
     async def write(self, handle, offset, data):
-        await self.files.write(handle.file, offset, memoryview(data), UNKNOWN, False)
+        await self.files.write(handle.for_change(), offset, memoryview(data), UNKNOWN, False)
 
     async def copy(self, source, offset, target, start, length):
         return await self.files.copy_range(source, offset, target, start, length, UNKNOWN)
