@@ -4,6 +4,7 @@ from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.client import Source
 from dfs.client.errors import ChunkUnreadable
 from dfs.client.parts.edits import Edit, Shared
 from dfs.client.parts.recipes import RecipeQueue
@@ -14,6 +15,7 @@ from dfs.protocol.values import Properties
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.scenarios.scenario import refused
 from dfs.simulation.workload.edited_file import EditedFile
+from dfs.test.marks import slow
 from dfs.test.test_multipart import on_cluster
 
 OLD = Random(1).randbytes(50_000)
@@ -83,3 +85,15 @@ class EditTests(SynchronousTestCase):
         self.patch(RecipeQueue, "add", replace)
         file.write(0, b"new")
         self.assertIn("was stored", (await refused(file.store(), Unavailable)).message)
+
+    @slow
+    @on_cluster
+    async def test_long_flat_list(self, fs):
+        """The first edit of a file that an earlier release has left in many pieces makes a tree of it, in steps."""
+        await fs.upload(OLD, "source")
+        await fs.compose([Source("source", offset=1, length=30_000)] * 20, "some")
+        file = EditedFile(fs, await fs.compose(["some"] * 15, "file"), OLD[1:30_001] * 300)
+        for start in (4_000_000, 10):
+            file.write(start, b"new")
+            await file.store()
+            self.assertTrue(await (await fs.open("file")).read() == file.content)

@@ -16,6 +16,7 @@ from dfs.protocol.messages import ChosenPart, DeleteFile, ListExtents, OpenRange
 from dfs.protocol.values import ANYTHING, APPEND, HOLE, FileSpec, Origin, PartKey, Patch, PatchRange, patch_key
 from dfs.simulation.checks.sharing import sharing_problem
 from dfs.simulation.checks.stored_bytes import stored_bytes_problem
+from dfs.test.marks import slow
 
 UNITS = 64  # of a content
 UNIT = CHUNK // UNITS
@@ -110,6 +111,7 @@ class TreeTests(SynchronousTestCase):
                 self.assertEqual((lower.height, lower.length), (head.height - 1, row.length))
         return head.height
 
+    @slow
     def test_any_changes(self):
         """Each file shows what was put there, and a content is freed exactly when no file shows any of it."""
         random = Random(1)
