@@ -19,6 +19,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.messages.space import TrashedName
 from dfs.protocol.values import ANYTHING, APPEND
 from dfs.simulation.checks.stored_bytes import stored_bytes_problem
+from dfs.test.marks import slow
 
 
 class StoredCase(test_past.PastCase):
@@ -165,10 +166,13 @@ class ModelTests(StoredCase):
                 self.purge(plan.files_for(1 << 40))
                 self.assertEqual(before - self.contents(), plan.freed)
 
+    @slow
     def test_counts_and_plans(self):
         """The counts equal a recount, also after a migration beside changes.  A purge frees just what its plan said."""
         self.play(1)
 
+    @slow
     def test_with_versions(self):
+        """The same where replaced files become versions."""
         self.do(m.SetVersioning, "a/", m.Versioning.ENABLED)
         self.play(2)
