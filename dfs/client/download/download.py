@@ -194,10 +194,10 @@ class FileDownload:
         file = await self._threads.run(self._disk.open, self._partial, True)
         try:
             await self._threads.run(file.truncate, self._info.size)
-            chunks = self._chunks.walk(skips_holes=True)
+            chunks = self._chunks.walk(skips_holes=not known)  # what an earlier try has left may be damaged
             await gather(self._context.runtime.reactor, (self._work(file, chunks, known) for _ in range(parallel)))
             chunks.check()
-            if self._info.holes:
+            if self._info.holes and not known:
                 self._meter.advance(self._info.holes)
             if self._sync:
                 await self._threads.run(file.sync)

@@ -1,10 +1,12 @@
 """Edits where not all is well, on a simulated cluster."""
 
+from contextlib import closing
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import Source
+from dfs.client.download.download import partial_path
 from dfs.client.errors import ChunkUnreadable
 from dfs.client.parts.edits import Edit, Shared
 from dfs.client.parts.recipes import RecipeQueue
@@ -12,6 +14,7 @@ from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.tables import queries
 from dfs.protocol.errors import BadRequest, PreconditionFailed, Unavailable, UnknownRequest
 from dfs.protocol.values import Properties
+from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.scenarios.scenario import refused
 from dfs.simulation.workload.edited_file import EditedFile
@@ -51,6 +54,18 @@ class EditTests(SynchronousTestCase):
                 file.punch(1000 + number * 9000, 100)
             self.assertEqual((await file.store()).holes, count * 100)
             self.assertTrue(await self.client.download("file") == file.content)
+
+    @on_cluster
+    async def test_resumed_download(self, fs):
+        """A download trusts no byte of an earlier try, not even within a hole."""
+        file = await EditedFile.upload(fs, "file", OLD)
+        file.punch(1000, 5000)
+        info = await file.store()
+        disk = fs._context.disk
+        write_file(disk, partial_path("/out/file", info.file_id), OLD)
+        await fs.download("file", "/out/file")
+        with closing(disk.open("/out/file", writable=False)) as out:
+            self.assertTrue(out.pread(len(OLD), 0) == file.content)
 
     @on_cluster
     async def test_unreadable_rest(self, fs):
