@@ -257,6 +257,7 @@ class Files:
             file.is_emptied = True
             file.pace = None
             file.writers = set()
+            file.drafters = set()  # or the store would wait for their close
             file.thread = None
 
     async def _check(self, inode: Inode) -> RemoteFile | None:

@@ -152,6 +152,19 @@ class DraftTests(SynchronousTestCase):
             await mount.files.release(each)
 
     @on_mount
+    async def test_emptied_while_open(self, mount):
+        """``: > log`` is stored at once, although the log's writer keeps it open."""
+        handle = await mount.create("a/log")
+        for offset in range(2):
+            await mount.files.write(handle.for_change(), offset, memoryview(b"x"), os.getppid(), False)
+            await mount.files.sync(handle)
+        shell = await mount.files.open(handle.file.inode, os.O_WRONLY | os.O_TRUNC)
+        await mount.files.empty(shell.for_change())
+        await mount.files.release(shell)
+        self.assertEqual((await mount.stored("a/log"), await self.trash()), (b"", [1, 2]))
+        await mount.files.release(handle)
+
+    @on_mount
     async def test_quota_with_versions(self, mount):
         """The mount does not reckon that a draft will go on counting as a version."""
         await self.fs.versions.enable("a")
