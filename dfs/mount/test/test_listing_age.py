@@ -5,6 +5,7 @@ from struct import unpack_from
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.test.fakes import FakeCluster
+from dfs.mount.files import Files, WriteOptions
 from dfs.mount.inodes import Inodes
 from dfs.mount.namespace import Namespace
 from dfs.mount.operations import ENTRY, NAME, NO_ENTRY, SECOND, Operations, Request
@@ -19,7 +20,8 @@ class ListingTests(SynchronousTestCase):
         for name in NAMES:
             self.cluster.run(client.upload(b"", name))
         self.inodes = Inodes(self.cluster.host.reactor, "")
-        self.operations = Operations(self.inodes, Namespace(client, self.inodes, None), None)
+        files = Files(client, None, self.inodes, WriteOptions("/unused", None, None), self.fail)
+        self.operations = Operations(self.inodes, Namespace(client, self.inodes, files), files)
         self.handle = unpack_from("=Q", self.cluster.run(self.operations.opendir(self.request())))[0]
 
     def request(self):
