@@ -3,7 +3,10 @@
 import re
 import shlex
 
+from twisted.internet.defer import succeed
+
 from dfs.client.errors import BadRequest, FileNotFound
+from dfs.client.parts import recipes
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX, outcome
 from dfs.gateway.test.test_rights import DENIED, USUAL, RightsCase
@@ -99,6 +102,15 @@ class BeginningTests(HistoryCase):
         self.deleted("box/late")
         self.do(self.users.change("ann", "box/:read,list"))
         self.assertEqual({each.name for each in self.do(ann.history.changes("box/", position)).changes}, {"box/late"})
+
+    def test_recipe(self):
+        """A writer gets the recipe of a replaced version only if she could write before it was replaced."""
+        self.patch(recipes.RecipeQueue, "add", lambda *_: succeed(None))
+        request = m.GetRecipe("box/c", self.do(self.fs.compose(["box/a", "box/a"], "box/c")).file_id)
+        early = self.add("early", "box/:write")
+        self.do(self.fs.upload(b"new", "box/c", replace=True))
+        answers = [self.do(fs._context.ask(request, object)) for fs in (early, self.add("late", "box/:write"))]
+        self.assertEqual([type(each) for each in answers], [m.Recipe, m.Done])
 
     def test_pages(self):
         """No token names a hidden file.  A query that would pass over too many is refused."""

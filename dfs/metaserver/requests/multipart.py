@@ -13,12 +13,14 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests import full_disks, lost_chunks
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import merges, multipart, schema
+from dfs.metaserver.tables.records import FileState
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages.recipes import RECIPE_ROWS
 from dfs.protocol.messages.rights import GET
+from dfs.protocol.rights.beginnings import beginning_of
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import CHUNK_SIZE, FileId, NodeState
 
@@ -61,9 +63,11 @@ class MultipartRequests:
         self._leading()
         return await self._database.read(multipart.locate_part, request)
 
-    async def get_recipe(self, peer: PeerInfo, request: m.GetRecipe) -> m.Recipe | m.TreeRecipe | m.Done:
+    async def get_recipe(
+        self, peer: PeerInfo, request: m.GetRecipe, user: Principal
+    ) -> m.Recipe | m.TreeRecipe | m.Done:
         self._leading()
-        recipe = await self._database.read(multipart.next_recipe, request.name, request.version)
+        recipe = await self._database.read(_next_recipe, user, request)
         return m.Done() if isinstance(recipe, m.TreeRecipe) and peer.level < LEVEL_11 else recipe
 
     async def plan_edit(self, request: m.PlanEdit) -> m.EditPlan:
@@ -120,3 +124,14 @@ def _recipes_of_list(store: IKeyValueStore, extents: int, first_row: int) -> m.R
     parts = schema.PARTS.page(store, RECIPE_ROWS, extents, start=(extents, first_row))
     next_row = parts[-1][0] + 1 if len(parts) == RECIPE_ROWS else None
     return m.RecipePage(tuple(FileId(part.content) for _, part in parts), next_row)
+
+
+def _next_recipe(store: IKeyValueStore, user: Principal, request: m.GetRecipe) -> m.Recipe | m.TreeRecipe | m.Done:
+    """A recipe tells a version's size and properties.  So a user gets none of a version that was replaced before the
+    user had the right to write.
+    """
+    file = schema.FILES.get(store, request.version) if request.version else None
+    began = beginning_of(user.since.beginnings, request.name).put
+    if file is not None and file.state is not FileState.LIVE and file.past.until < began:
+        return m.Done()
+    return multipart.next_recipe(store, request.name, request.version)

@@ -54,15 +54,16 @@ class ChecksTests(SynchronousTestCase):
         runs = map(self.violations, range(4, 12))  # not every run deletes a file
         self.assertTrue(any("replicas of files that are gone" in found for found in runs))
 
-    def changes(self) -> str:
+    def changes(self, seed: int = 1) -> str:
         """The violations of a short run in which clients only change shared files."""
         plan = Plan(ClusterSettings(meta_nodes=1, upload_ttl=3.0), clients=0, changers=4, seconds=25.0, mix={})
-        return " ".join(run_plan(1, plan).violations)
+        return " ".join(run_plan(seed, plan).violations)
 
     def test_conditions_are_ignored(self) -> None:
         """A composition takes its name whatever has it."""
         self.patch(files, "check_target", lambda *arguments: None)
-        self.assertIn("the order of the changes", self.changes())
+        runs = map(self.changes, range(1, 6))  # not every run has a race for one name
+        self.assertTrue(any("the order of the changes" in found for found in runs))
 
     def test_parts_are_never_released(self) -> None:
         """A part that goes keeps its count."""
