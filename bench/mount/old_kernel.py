@@ -19,7 +19,8 @@ KERNEL = "linux.uml"
 MODULES = Path("/usr/lib/uml/modules")
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"  # in the guest
 TIMEOUT = 1800
-TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "--reporter=bwverbose", "dfs.mount"]
+ON_A_KERNEL = "dfs.mount.test.functional"  # the other tests of the mount meet no kernel
+TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "--reporter=bwverbose", ON_A_KERNEL]
 
 LOAD = "import ctypes, sys; m = open(sys.argv[1], 'rb').read(); sys.exit(ctypes.CDLL(None).init_module(m, len(m), b''))"
 INIT = """#!/bin/sh
