@@ -8,29 +8,27 @@ enough.  Rejected: a Merkle tree (log n rewritten nodes a change), XOR (a record
 (linear in what goes wrong).
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from hashlib import sha256
 
 MODULUS = 1 << 256
 EMPTY = bytes(32)
 
 
-def record_hash(key: bytes, value: bytes) -> int:
-    """The hash of one record, as a number to add to the sum.  The key's length is hashed too, so that key and value
-    cannot be confused.
+def sum_of_hashes(records: Iterable[tuple[bytes, bytes | None]]) -> int:
+    """The sum of the hashes of these keys and values, of which None counts nothing.  A key's length is hashed too, so
+    that key and value cannot be confused.
     """
-    return int.from_bytes(sha256(len(key).to_bytes(2, "big") + key + value).digest(), "big")
+    total = 0
+    for key, value in records:
+        if value is not None:
+            total += int.from_bytes(sha256(len(key).to_bytes(2, "big") + key + value).digest(), "big")
+    return total
 
 
 def updated(total: bytes, originals: Mapping[bytes, bytes | None], changes: Mapping[bytes, bytes | None]) -> bytes:
     """The running hash ``total`` after ``changes``.  ``originals`` has the former value of each changed key."""
-    number = int.from_bytes(total, "big")
-    for key, value in changes.items():
-        before = originals[key]
-        if before == value:
-            continue
-        if before is not None:
-            number -= record_hash(key, before)
-        if value is not None:
-            number += record_hash(key, value)
+    changed = [(key, value) for key, value in changes.items() if value != originals[key]]
+    former = [(key, originals[key]) for key, _ in changed]
+    number = int.from_bytes(total, "big") + sum_of_hashes(changed) - sum_of_hashes(former)
     return (number % MODULUS).to_bytes(32, "big")

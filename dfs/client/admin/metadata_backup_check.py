@@ -3,7 +3,7 @@
 from typing import cast
 
 from dfs.kv.interfaces import Batch, IKeyValueStore
-from dfs.kv.state_hash import MODULUS, record_hash
+from dfs.kv.state_hash import MODULUS, sum_of_hashes
 from dfs.kv.stream import SnapshotLoader
 from dfs.protocol import messages as m
 from dfs.protocol.metadata_backup_file import BackupReader
@@ -29,7 +29,7 @@ class BackupCheck:
             raise ValueError("its records do not have the state hash of the tables")
 
     def apply(self, batch: Batch) -> None:
-        self._total += sum(record_hash(key, value or b"") for key, value in batch.changes.items())
+        self._total += sum_of_hashes((key, value or b"") for key, value in batch.changes.items())
 
     def sync(self) -> None:
         """Do nothing: this store keeps no records."""

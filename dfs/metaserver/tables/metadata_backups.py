@@ -35,6 +35,7 @@ _SEEN_BY_USERS = frozenset(
         schema.NOTIFY_TARGETS, schema.SUBSCRIPTIONS, schema.ENDED_TOKENS,
     )
 )  # fmt: skip
+_WATCHED = _SEEN_BY_USERS | {schema.FILES.letter, schema.EXPIRY.letter}
 
 
 @define
@@ -59,13 +60,13 @@ class Changes:
                 self.index = self.urgent = self.policies = index
             elif letter in _OF_RIGHTS:
                 self.index = self.urgent = index
-            elif self.index != index and (letter in _SEEN_BY_USERS or _is_change(overlay, key)):
+            elif self.index != index and letter in _WATCHED and (letter in _SEEN_BY_USERS or _is_change(overlay, key)):
                 self.index = index
 
 
 def _has_new_policy(overlay: Overlay, key: bytes) -> bool:
     raw = overlay.originals[key]
-    after = overlay.read(key, schema.FOLDERS.codec) or FolderRecord()
+    after = overlay.read(schema.FOLDERS, *schema.FOLDERS.parse(key)) or FolderRecord()
     return after.settings.policy != (schema.FOLDERS.codec.decode(raw) if raw else FolderRecord()).settings.policy
 
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from dfs.codec.compile import Codec
 from dfs.kv.interfaces import Batch, IKeyValueStore, prefix_end
+from dfs.metaserver.tables.table import Table
 
 GROUP_PREFIX_LENGTH = 9  # bytes of a key by which changed keys are kept together: a table's letter and a file id
 SCAN_KEYS = 64  # keys that a walk reads from the store at once
@@ -108,31 +109,29 @@ class Overlay:
         assert value is None or isinstance(value, bytes)
         return value
 
-    def read[Record](self, key: bytes, codec: Codec[Record]) -> Record | None:
-        """The decoded record stored under a key, or None."""
+    def read[Record](self, table: Table[Record], *parts: Any) -> Record | None:
+        """The decoded record of a table whose key has these parts, or None."""
+        key = table.key(*parts)
         found: Any = self.changes.get(key, _ABSENT)
         if found is _ABSENT:
             found = self._decoded.get(key, _ABSENT)
         if found is _ABSENT:
-            raw = self.originals[key]
-            found = self._decoded[key] = None if raw is None else codec.decode(raw)
+            originals = self.originals
+            raw = originals[key] if key in originals else originals.setdefault(key, self._store.get(key))
+            found = self._decoded[key] = None if raw is None else table.codec.decode(raw)
         record: Record | None = found
         return record
-
-    def write[Record](self, key: bytes, codec: Codec[Record], record: Record | None) -> None:
-        """Set a record, or with None delete it."""
-        self._codecs[key[0]] = codec
-        self.put(key, record)
 
     def add[Record](self, key: bytes, codec: Codec[Record], record: Record) -> None:
         """Set a record under a key that the caller knows is not in the store.  This saves a read."""
         self.originals.setdefault(key, None)
-        self._codecs[key[0]] = codec
-        self.put(key, record)
+        self.put(key, record, codec)
 
-    def put(self, key: bytes, value: object) -> None:
-        """Set plain bytes, or with None delete."""
+    def put(self, key: bytes, value: object, codec: Codec[Any] | None = None) -> None:
+        """Set a record of this codec or plain bytes, or with None delete."""
         changes = self.changes
+        if codec is not None:
+            self._codecs[key[0]] = codec
         self._undo.append((key, changes.get(key, _ABSENT)))
         if key not in self.originals:
             self.originals[key] = self._store.get(key)

@@ -30,7 +30,7 @@ from dfs.codec.record import record
 from dfs.kv.errors import BadStream, StoreCorrupt
 from dfs.kv.folder import IStoreFolder
 from dfs.kv.interfaces import IKeyValueStore, IStoreSnapshot
-from dfs.kv.state_hash import EMPTY, MODULUS, record_hash
+from dfs.kv.state_hash import EMPTY, MODULUS, sum_of_hashes
 from dfs.kv.stream import SnapshotLoader, SnapshotWriter
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head
@@ -187,7 +187,7 @@ class Sink:
             raise BadStream(f"the stream names entry {stream.index}, its tables {head.index}")
         if stream.index < self._applied:
             raise BadStream(f"the snapshot ends at {stream.index}; {self._applied} is applied here")
-        of_head = record_hash(schema.HEAD.letter, schema.HEAD.codec.encode(head))
+        of_head = sum_of_hashes([(schema.HEAD.letter, schema.HEAD.codec.encode(head))])
         whole = (int.from_bytes(self._total) + of_head) % MODULUS
         if self._total != head.hash or whole.to_bytes(32, "big") != stream.state_hash:
             raise BadStream("the records of the snapshot do not have the hash that it names (S38)")

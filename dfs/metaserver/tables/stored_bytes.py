@@ -36,9 +36,9 @@ _KEEPERS = frozendict(
 
 def claim_of(file: FileRecord) -> Claim | None:
     """The claim that a file has on the bytes that it shows.  None if it is only the content of other files."""
-    if file.state is FileState.CONTENT:
+    if (state := file.state) is FileState.CONTENT:
         return None
-    return Claim(Keeper.NAME if file.state is FileState.LIVE else _KEEPERS[file.past.holder], top_folder(file.name))
+    return Claim(Keeper.NAME if state is FileState.LIVE else _KEEPERS[file.past.holder], top_folder(file.name))
 
 
 def targets_of_file(file: FileRecord, recipe: PartRecord | None) -> list[int]:

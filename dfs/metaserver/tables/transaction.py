@@ -6,7 +6,8 @@ everything that the command did is undone.
 
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Protocol, cast
+from functools import partial
+from typing import Any
 
 from attrs import evolve
 
@@ -108,34 +109,28 @@ class FileMoved:
 Event = ShortChunk | SparePiece | FileMoved | FileStored | NodeChanged | UploadBegan | UploadCommitted | FileEnded
 
 
-class _Get[Found](Protocol):
-    def __call__(self, *key: Any) -> Found | None: ...
-
-
-def _shorthands[Record](table: Table[Record]) -> tuple[_Get[Record], Callable[..., None]]:
-    """Build the pair of Transaction methods that get and put the records of one much-used table."""
+def _putter(table: Table[Any]) -> Callable[..., None]:
+    """Build the Transaction method that puts the records of one much-used table."""
     key = table.key
     codec = table.codec
 
-    def get(state: Transaction, *parts: Any) -> Any:
-        return state._overlay.read(key(*parts), codec)
-
     def put(state: Transaction, *parts: Any) -> None:
-        state._overlay.write(key(*parts[:-1]), codec, parts[-1])
+        state._overlay.put(key(*parts[:-1]), parts[-1], codec)
 
-    return cast("_Get[Record]", get), put
+    return put
 
 
 class Transaction:
     """Typed access to the tables for the command being applied, with rollback.  ``index`` is that of its log entry.
 
+    :param level: a feature level that is known to be pinned in these tables, which saves looking it up.
     :ivar audited: what the entry has done to names.  A rule adds to it, and dfs.metaserver.apply.audit records it.
     :ivar audit_fields: who asked for the entry, or b"" if it does not say so.
     :ivar former_files, former_rows, former_parts: the records that the entry has replaced, None for one that it has
         added.  dfs.metaserver.apply.files.stored_bytes counts by them.
     """
 
-    def __init__(self, overlay: Overlay, head: Head) -> None:
+    def __init__(self, overlay: Overlay, head: Head, level: int = 0) -> None:
         self._overlay = overlay
         self.head = head
         self.index = 0
@@ -149,7 +144,7 @@ class Transaction:
         self.former_rows: dict[tuple[int, int], ExtentRecord | None] = {}
         self.former_parts: dict[tuple[int, int], PartRecord | None] = {}
         self._stamp = 0
-        self._level = 0  # the highest that was found pinned
+        self.level = level  # the highest that was found pinned
         self._folder_of: str | None = None
         self._folder = _NO_SETTINGS
         self._default: FolderRecord | None = None
@@ -157,6 +152,18 @@ class Transaction:
         self._saved_events = 0
         self._saved_audited = 0
         self._saved_effects = 0
+
+        # The most frequent calls of all rules go straight to the overlay.
+        self.get = overlay.read
+        self.file = partial(overlay.read, schema.FILES)
+        self.upload = partial(overlay.read, schema.UPLOADS)
+        self.garbage = partial(overlay.read, schema.GARBAGE)
+        self.extent = partial(overlay.read, schema.EXTENTS)
+        self.part = partial(overlay.read, schema.PARTS)
+        self.chunk = partial(overlay.read, schema.CHUNKS)
+        self.retired = partial(overlay.read, schema.RETIRED)
+        self.node = partial(overlay.read, schema.NODES)
+        self.account = partial(overlay.read, schema.USERS)
 
     @classmethod
     def for_reading(cls, store: IKeyValueStore) -> Transaction:
@@ -210,15 +217,12 @@ class Transaction:
 
     # ---- any table
 
-    def get[Record](self, table: Table[Record], *key: Any) -> Record | None:
-        return self._overlay.read(table.key(*key), table.codec)
-
     def has(self, table: Table[Any], *key: Any) -> bool:
         return self._overlay.has(table.key(*key))
 
     def put(self, table: Table[Any], *key_and_record: Any) -> None:
         """Store a record.  The arguments are the parts of its key and then the record, or None to delete it."""
-        self._overlay.write(table.key(*key_and_record[:-1]), table.codec, key_and_record[-1])
+        self._overlay.put(table.key(*key_and_record[:-1]), key_and_record[-1], table.codec)
 
     def add(self, table: Table[Any], *key_and_record: Any) -> None:
         """Like :meth:`put`, but faster, for a key that is known not to be in the table."""
@@ -235,15 +239,15 @@ class Transaction:
         start = table.key(*after) + b"\0" if after else begin
         return [table.parse(key) for key in self._overlay.keys(begin, start, limit)]
 
-    file, _write_file = _shorthands(schema.FILES)
-    upload, put_upload = _shorthands(schema.UPLOADS)
-    garbage, put_garbage = _shorthands(schema.GARBAGE)
-    extent, _write_extent = _shorthands(schema.EXTENTS)
-    part, _write_part = _shorthands(schema.PARTS)
-    chunk, put_chunk = _shorthands(schema.CHUNKS)
-    retired, put_retired = _shorthands(schema.RETIRED)
-    node, put_node = _shorthands(schema.NODES)
-    account, put_account = _shorthands(schema.USERS)
+    _write_file = _putter(schema.FILES)
+    put_upload = _putter(schema.UPLOADS)
+    put_garbage = _putter(schema.GARBAGE)
+    _write_extent = _putter(schema.EXTENTS)
+    _write_part = _putter(schema.PARTS)
+    put_chunk = _putter(schema.CHUNKS)
+    put_retired = _putter(schema.RETIRED)
+    put_node = _putter(schema.NODES)
+    put_account = _putter(schema.USERS)
 
     # ---- tables that have a default, or that change together
 
@@ -251,12 +255,12 @@ class Transaction:
         return [group for key in self.keys(schema.GROUPS, MAX_GROUPS) if (group := self.get(schema.GROUPS, *key))]
 
     def number(self, table: Table[NumberRecord], *key: Any) -> int | None:
-        record = self._overlay.read(table.key(*key), table.codec)
+        record = self.get(table, *key)
         return None if record is None else record.number
 
     def name(self, name: str) -> int | None:
         """The id of the file that has the name."""
-        row = self._overlay.read(schema.NAMES.key(name), schema.NAMES.codec)
+        row = self.get(schema.NAMES, name)
         return None if row is None else row.number
 
     def put_file(self, file_id: int, file: FileRecord | None) -> None:
@@ -439,7 +443,7 @@ class Transaction:
 
     def has_level(self, level: int) -> bool:
         """Whether all members apply the rules of this level (dfs.metaserver.cluster.feature_level)."""
-        if level > self._level:  # from the highest down: where that one is pinned, one lookup answers for all
+        if level > self.level:  # from the highest down: where that one is pinned, one lookup answers for all
             pinned = (at for at in range(LEVEL, level - 1, -1) if self.has(schema.MEMBERS, schema.pin_of(at)))
-            self._level = next(pinned, self._level)
-        return level <= self._level
+            self.level = next(pinned, self.level)
+        return level <= self.level

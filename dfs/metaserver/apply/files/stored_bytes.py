@@ -17,6 +17,7 @@ Invariants, which dfs.simulation.checks.stored_bytes recounts:
 
 from collections import Counter
 from heapq import heappop, heappush
+from operator import attrgetter
 
 from dfs.codec.record import evolve
 from dfs.metaserver.apply.answers import Changed
@@ -87,17 +88,17 @@ def count_more(state: Transaction, command: CountStored) -> Changed:
     return Changed(1)
 
 
-def _rank(claim: Claim) -> tuple[int, str]:
-    return claim.keeper, claim.folder
+_place = attrgetter("keeper", "folder")  # of a claim, by which it is compared and ranked
 
 
 def _with_step(counts: tuple[ClaimCount, ...], claim: Claim, step: int) -> tuple[ClaimCount, ...]:
     """The counts, best first, with one more or one less of a claim.  Folders beyond the bound share one count."""
-    found = {each.claim: each.count for each in counts}
-    if claim not in found and (step < 0 or len(found) >= MAX_CLAIMING_FOLDERS):
-        claim = Claim(claim.keeper, OTHER_FOLDERS)
-    found[claim] = found.get(claim, 0) + step
-    return tuple(ClaimCount(each, found[each]) for each in sorted(found, key=_rank) if found[each] > 0)
+    found = {_place(each.claim): each.count for each in counts}
+    place = _place(claim)
+    if place not in found and (step < 0 or len(found) >= MAX_CLAIMING_FOLDERS):
+        place = claim.keeper, OTHER_FOLDERS
+    found[place] = found.get(place, 0) + step
+    return tuple([ClaimCount(Claim(*each), found[each]) for each in sorted(found) if found[each] > 0])
 
 
 def _added(sums: StoredBytes, change: StoredBytes) -> StoredBytes:
@@ -109,21 +110,32 @@ def _added(sums: StoredBytes, change: StoredBytes) -> StoredBytes:
     return total if min(values) >= 0 else StoredBytes(*(max(0, each) for each in values))
 
 
+class _Claims(dict[int, ClaimsRecord]):
+    """The claims that one log entry has read or changed, by their target."""
+
+    def __init__(self, state: Transaction) -> None:
+        self._state = state
+
+    def __missing__(self, target: int) -> ClaimsRecord:
+        record = self[target] = self._state.get(schema.CLAIMS, target) or _NO_CLAIMS
+        return record
+
+
 class _Count:
     """The counting of one log entry.  It collects the changes of the sums, and :meth:`finish` stores them."""
 
     def __init__(self, state: Transaction) -> None:
         self._state = state
+        self._claims = _Claims(state)
+        self._changed: dict[int, None] = {}  # the targets whose claims :meth:`finish` stores
         self._by_folder: dict[str, StoredBytes] = {}
         self._trash_by_name = Counter[str]()
         self._lists: list[tuple[int, int]] = []  # a heap, the best claim first
         self._rows_left = MAX_PASSED
 
-    def _claims(self, target: int) -> ClaimsRecord:
-        return self._state.get(schema.CLAIMS, target) or _NO_CLAIMS
-
     def _put_claims(self, target: int, record: ClaimsRecord) -> None:
-        self._state.put(schema.CLAIMS, target, record if record.counts or record.passed else None)
+        self._claims[target] = record
+        self._changed[target] = None
 
     # ---- what has changed
 
@@ -131,7 +143,7 @@ class _Count:
         """Count files that were stored before the counting began."""
         state = self._state
         for file_id in ids:
-            self._add_content(state.file(file_id), self._claims(file_id).best, 1)
+            self._add_content(state.file(file_id), self._claims[file_id].best, 1)
         for file_id in ids:
             file = state.file(file_id)
             if file is not None and file.extents:
@@ -142,10 +154,12 @@ class _Count:
         state = self._state
         files = dict(state.former_files)
         for file_id, former in files.items():
-            if file_id <= state.head.counted_to:
-                best = None if former is None else self._claims(file_id).best
+            file = state.file(file_id)
+            is_content = (former is not None and not former.extents) or (file is not None and not file.extents)
+            if is_content and file_id <= state.head.counted_to:
+                best = None if former is None else self._claims[file_id].best
                 self._add_content(former, best, -1)
-                self._add_content(state.file(file_id), best, 1)
+                self._add_content(file, best, 1)
 
         rows = dict(state.former_rows)
         for owner, number in state.former_parts:  # a recipe counts as a target of its file, or of its row
@@ -158,7 +172,7 @@ class _Count:
             if file_id <= state.head.counted_to:
                 self._follow_file(file_id, former)
         for (extents, number), row in rows.items():
-            if (claim := self._claims(extents).passed_by(number)) is not None:
+            if (claim := self._claims[extents].passed_by(number)) is not None:
                 part = state.part(extents, number)
                 self._move(targets_of_row(state.extent(extents, number), part), None, claim)
                 self._move(targets_of_row(row, state.former_parts.get((extents, number), part)), claim, None)
@@ -180,23 +194,24 @@ class _Count:
         """Replace one claim on each of these contents or lists by another.  None is no claim."""
         state = self._state
         for target in targets:
-            before = self._claims(target)
+            before = self._claims[target]
             counts = before.counts if former is None else _with_step(before.counts, former, -1)
             after = evolve(before, counts=counts if claim is None else _with_step(counts, claim, 1))
             self._put_claims(target, after)
-            if after.best == before.best:
+            former_best, best = before.best, after.best
+            if best == former_best:
                 continue
             if (content := state.file(target)) is None:
                 self.queue(target)
             elif target <= state.head.counted_to:
-                self._add_content(content, before.best, -1)
-                self._add_content(content, after.best, 1)
+                self._add_content(content, former_best, -1)
+                self._add_content(content, best, 1)
 
     def queue(self, extents: int) -> None:
         """Have a list pass its best claim on.  Better claims go first, so that what an edit shares with the former
         version keeps its claim all along, and is not visited.
         """
-        best = self._claims(extents).best
+        best = self._claims[extents].best
         heappush(self._lists, (len(Keeper) if best is None else best.keeper, extents))
 
     def _pass_on(self, extents: int) -> bool:
@@ -204,7 +219,7 @@ class _Count:
         that was begun is finished first, so the rows never carry more than two claims.
         """
         state = self._state
-        record = self._claims(extents)
+        record = self._claims[extents]
         rows = state.extent_list(extents).rows
         best = record.best
         claim, former = record.claim, record.former
@@ -255,6 +270,10 @@ class _Count:
             if is_unsettled != state.has(schema.UNSETTLED, extents):
                 state.put(schema.UNSETTLED, extents, MARK if is_unsettled else None)
                 state.head.unsettled += 1 if is_unsettled else -1
+
+        for target in self._changed:
+            record = self._claims[target]
+            state.put(schema.CLAIMS, target, record if record.counts or record.passed else None)
 
         for folder, change in self._by_folder.items():
             state.head.stored = _added(state.head.stored, change)
