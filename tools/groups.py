@@ -23,10 +23,11 @@ BIN = Path(sys.executable).parent
 A_JOB = 12  # simulated or slow tests in one process
 UNITS_TIMEOUT = 600.0  # seconds, one job
 TIMEOUTS = {
-    "lint": 300.0, "counts": 600.0, "seeds": 600.0, "newest": 900.0,
-    "functional": 400.0, "browser": 900.0, "lab": 900.0, "mount": 900.0,
+    "lint": 300.0, "counts": 1500.0, "seeds": 600.0, "newest": 900.0,
+    "functional": 400.0, "browser": 900.0, "lab": 900.0, "mount": 1800.0,
 }  # fmt: skip
-"""Seconds for one command, or one test on real processes, by group."""
+"""Seconds for one command, or one test on real processes, by group.  They only end what hangs.  The counts and the old
+kernel begin beside the heaviest tests, and then get an eighth of a core."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 DOCUMENTS = "dfs.test.test_documents"
 FOCUS = "history", "coding", "short-ways", "health", "serve", "mirror", "events"
