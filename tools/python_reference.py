@@ -62,6 +62,7 @@ PLUMBING = {
     "file.seek_data",
     "file.seek_hole",
     "fs.takes_drafts",
+    "fs.may_share",
     "fs.close_draft",
     "fs.membership.join",
     "fs.mirrors.buckets",
