@@ -674,12 +674,14 @@ class Files:
         file.is_appended = True
 
     async def _close_draft(self, file: OpenFile) -> None:
-        """Make the stored draft an ordinary version.  Its bytes are safe, so the program hears of no failure."""
+        """Make the stored draft an ordinary version.  Its bytes are safe, so the program hears of no failure, and does
+        not wait for the end of an outage.
+        """
         inode = file.inode
         file.drafters = set()
         inode.is_draft = False
         try:
-            await self._until_stopped(self._storing.close_draft(inode.name, inode.version))
+            await self._until_stopped(self._client.close_draft(inode.name, inode.version))
         except DFSError as error:
             self._warn(f"{inode.name!r} is stored, but stays a draft for up to an hour: {error.message}")
 

@@ -202,6 +202,18 @@ class DraftTests(SynchronousTestCase):
         await mount.files.release(handle)
         self.assertEqual(await self.events(), [2])
 
+    @on_mount
+    async def test_close_in_an_outage(self, mount):
+        """A program that has synced all its bytes does not wait for the cluster as long as a store does."""
+        handle = await mount.create("a/file")
+        await self.grow(mount, handle, 2)
+        self.cluster.leader().kill()
+        began = self.reactor.seconds()
+        await mount.files.flush(handle, UNKNOWN)
+        await mount.files.release(handle)
+        self.assertLess(self.reactor.seconds() - began, 60)
+        self.assertIn("is stored, but stays a draft", *mount.warnings)
+
     def tables(self):
         return store_of(self.cluster.leader().program)
 

@@ -239,6 +239,7 @@ class DurabilityTests(PromiseCase):
         self.assertEqual((self.witness / "unsynced.log").read_bytes(), b"line\n")
         for step in (self.power_cut_while_syncing, self.outage):
             step()
+        unsynced.close()
         self.log()
 
     def while_syncing(self, name, fault, repair=lambda: None):
