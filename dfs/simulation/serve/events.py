@@ -171,7 +171,7 @@ async def ssd_is_named(owner: Owner, machine: ServedMachine, dice: Dice) -> None
         machine.start()
         return
 
-    machine.metadata = machine.plug()
+    machine.metadata = machine.plug(capacity=CAPACITY)  # also beside small drives
     ssd = machine.drives[machine.metadata]
     is_too_small = dice.chance(0.15)
     if is_too_small:
