@@ -27,16 +27,25 @@ class Imported:
         for name in [name for name in sys.modules if name.partition(".")[0] == "dfs"]:  # they are of another tree
             del sys.modules[name]
         builtins.__import__ = self._record  # type: ignore[assignment]
+        sys.set_lazy_imports_filter(self._note)
         for name in names:
             with contextlib.suppress(ImportError):  # the test itself will tell
                 importlib.import_module(name)
         builtins.__import__ = self._import
+        sys.set_lazy_imports_filter(None)
 
     def _record(self, name: str, user: Any = None, local: Any = None, fromlist: Any = (), level: int = 0) -> Any:
         """Stand in for ``__import__``: record which module imports which, and then import it."""
-        for used in (name, *(f"{name}.{leaf}" for leaf in fromlist or ())):
-            self._users[used].add((user or {}).get("__name__", ""))
+        self._note((user or {}).get("__name__", ""), name, fromlist)
         return self._import(name, user, local, fromlist, level)
+
+    def _note(self, user: str | None, name: str, fromlist: Iterable[str] | None) -> bool:
+        """Record an import.  This is also the filter of lazy imports, and keeps them lazy: one from a module that is
+        loaded already binds its names at once, without ``__import__``.
+        """
+        for used in (name, *(f"{name}.{leaf}" for leaf in fromlist or ())):
+            self._users[used].add(user or "")
+        return True
 
     def users(self, names: Iterable[str]) -> set[str]:
         """Return these modules, their submodules, and all modules that import one of them, directly or not."""

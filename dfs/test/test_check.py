@@ -465,6 +465,16 @@ class RunnerTests(TreeCase):
         )
         self.ends(self.check("planted"), 0, "1 passed, 0 failed, 0 skipped")
 
+    @slow
+    def test_planted_behind_lazy_import_of_a_loaded_module(self) -> None:
+        """Python binds the names of such an import at once."""
+        self.plant()
+        self.write("dfs/first.py", "import dfs.answer\n")
+        self.write("dfs/middle.py", "lazy from dfs.answer import ANSWER\ndef answer(): return ANSWER\n")
+        self.write("dfs/room/test/__init__.py", "import dfs.first, dfs.middle\n")
+        self.module("dfs/room/test/test_answer.py", "from dfs.middle import answer", it="assert answer() == 42")
+        self.ends(self.check("planted"), 0, "1 passed, 0 failed, 0 skipped")
+
 
 class CoverageTests(SynchronousTestCase):
     def listed(self, *words: str) -> list[str]:
