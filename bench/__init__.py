@@ -1,6 +1,7 @@
 """Benchmarks, and the tests that need root or other people's programs.  dfs.test.harness starts their clusters.
 
 s3.compare, files, failover   the tables of doc/performance.md
+edits                         the databases and disk images that `files` edits
 jobs                          whole jobs on spinning disks with a cold cache
 column                        the bytes that one column of a Parquet file costs
 scale                         those of doc/internals/scale.md

@@ -9,15 +9,16 @@ import filecmp
 import os
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from random import Random
+from statistics import mean
 from tempfile import TemporaryDirectory
 
-from bench.rounds import alternate, parse, table, warm
+from bench.edits import FILES, Workload
+from bench.rounds import Figures, alternate, parse, table, warm
 from bench.sides.moosefs import MooseFS
 from bench.sides.seaweedfs import SeaweedFS
 from bench.sides.serve import Dfs, OtherDfs
@@ -29,8 +30,8 @@ LARGE_MIB = 512
 SMALL_COUNT = 1000
 SMALL_SIZE = 4096
 AT_ONCE = 16
-EDITED_MIB = 1024
-EDITS = 100
+EDITS = 200
+PER_SYNC = 25
 ROWS = ("transfers", "edits")
 DISKS = (3,)
 SIDES: dict[str, Callable[[], Side]] = {"dfs": lambda: Dfs(DISKS), "moosefs": MooseFS, "seaweedfs": SeaweedFS}
@@ -124,35 +125,31 @@ def write_and_sync(path: Path, flags: int, offset: int, data: bytes) -> float:
     return time.monotonic() - began
 
 
-def measure_edits(mounts: Mounts, count: int, turn: int, scale: float) -> dict[str, float]:
-    """Change random pages of a large file, and store a small new file after each.  Raises AssertionError if a change
-    does not arrive.
-    """
-    mib = max(1, round(EDITED_MIB * scale))
-    (folder := mounts.writer / f"edits-{turn}").mkdir()
-    with open(folder / "large", "wb", buffering=0) as file:
-        file.writelines(os.urandom(MIB) for _ in range(mib))
-        os.fsync(file)
-    os.sync()  # noqa: TID251 - no test runs this
+def measure_edits(system: Callable[[], Side], options: argparse.Namespace, turn: int, scale: float) -> dict[str, float]:
+    """Measure the edits on a new cluster.  It is removed afterwards, because the large image takes 30 GiB."""
+    with system() as side:
+        begin(side)
+        workload = Workload(side, options.edits, options.per_sync)
+        paths = [workload.folder / str(number) for number in range(options.edits)]
+        storing = mean(write_and_sync(path, os.O_RDWR | os.O_CREAT, 0, os.urandom(SMALL_SIZE)) for path in paths)
+        return {"store a new file of 4 KiB, ms": 1000 * storing} | workload.measure(options.files, scale)
 
-    random = Random(turn)
-    pages = {}
-    editing = storing = 0.0
-    for number in range(count):
-        offset = random.randrange(0, mib * MIB, SMALL_SIZE)
-        page = pages[offset] = os.urandom(SMALL_SIZE)
-        editing += write_and_sync(folder / "large", os.O_RDWR, offset, page)
-        storing += write_and_sync(folder / str(number), os.O_RDWR | os.O_CREAT, 0, page)
 
-    with open(mounts.reader / folder.name / "large", "rb", buffering=0) as back:
-        is_right = all(os.pread(back.fileno(), SMALL_SIZE, offset) == page for offset, page in pages.items())
-    require(is_right, "an edit came back with other bytes")
-    size = "1 GiB" if mib == 1024 else f"{mib} MiB"
-    return {
-        f"change 4 KiB in a file of {size}, with fsync, ms": 1000 * editing / count,
-        "store a new file of 4 KiB, ms": 1000 * storing / count,
-        "the first by the second": editing / storing,
-    }
+def measure_transfers(systems: Iterable[Callable[[], Side]], options: argparse.Namespace) -> Figures:
+    with ExitStack() as stack:
+        columns = {}
+        for system in systems:
+            begin(side := stack.enter_context(system()))
+            if isinstance(side, Dfs):
+                columns[f"{side.name} command"] = partial(measure, Command(side))
+            columns[f"{side.name} mount"] = partial(measure, Mounts(side))
+        return alternate(columns, options.rounds, options.scale)
+
+
+def begin(side: Side) -> None:
+    side.begin()
+    if isinstance(side, Dfs):
+        side.command("redundancy", "/", "3", "--yes")
 
 
 def main() -> None:
@@ -160,30 +157,22 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=SIDES, default=list(SIDES), help="these systems")
     parser.add_argument("--before", metavar="PATH/TO/dfs", type=installed, help="further columns for another dfs")
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS, help="these tables")
-    parser.add_argument("--edits", type=int, default=EDITS, help="so many changes of each large file")
+    parser.add_argument("--files", nargs="+", choices=FILES, default=list(FILES), help="edit these files")
+    parser.add_argument("--edits", type=int, default=EDITS, help="time so many writes for each figure")
+    parser.add_argument("--per-sync", type=int, default=PER_SYNC, help="so many of the untimed writes share an fsync")
     options = parse(parser)
-    if options.edits < 1:
-        parser.error("--edits must be positive")
-    systems = [SIDES[name] for name in SIDES if name in options.only]
+    if options.edits < 1 or options.per_sync < 1:
+        parser.error("--edits and --per-sync must be positive")
+    systems = {name: SIDES[name] for name in SIDES if name in options.only}
     if options.before:
-        systems.append(lambda: OtherDfs(DISKS, options.before))
+        systems[OtherDfs.name] = lambda: OtherDfs(DISKS, options.before)
 
     enter_own_network("bench.files")
-    with ExitStack() as stack:
-        columns = {}
-        edits = {}
-        for system in systems:
-            side = stack.enter_context(system())
-            side.begin()
-            if isinstance(side, Dfs):
-                side.command("redundancy", "/", "3", "--yes")
-                columns[f"{side.name} command"] = partial(measure, Command(side))
-            mounts = Mounts(side)
-            columns[f"{side.name} mount"] = partial(measure, mounts)
-            edits[f"{side.name} mount"] = partial(measure_edits, mounts, options.edits)
-        for rows, measures in zip(ROWS, (columns, edits), strict=True):
-            if rows in options.rows:
-                print(table("three copies", alternate(measures, options.rounds, options.scale), RATIOS), flush=True)
+    if "transfers" in options.rows:
+        print(table("three copies", measure_transfers(systems.values(), options), RATIOS), flush=True)
+    if "edits" in options.rows:
+        columns = {f"{name} mount": partial(measure_edits, system, options) for name, system in systems.items()}
+        print(table("three copies", alternate(columns, options.rounds, options.scale, warms_up=False), RATIOS))
 
 
 if __name__ == "__main__":
