@@ -27,6 +27,7 @@ from dfs.protocol.errors import (
     BadRequest,
     DFSError,
     FileNotFound,
+    NoSpace,
     PreconditionFailed,
     Unavailable,
     UnknownRequest,
@@ -230,7 +231,7 @@ class Editor:
         merged = sending(edit, pieces, plan.merged)
         merged = sending(edit, merged, await self._sweep(edit, merged))
         if merged != pieces and len(merged) <= MAX_EDIT_RANGES:
-            with suppress(ChunkUnreadable):  # damage elsewhere in the file must not keep a change from being stored
+            with suppress(ChunkUnreadable, NoSpace):  # the unchanged bytes must not keep a change from being stored
                 return await self._store(edit, plan, merged)
         return await self._store(edit, plan, pieces)
 

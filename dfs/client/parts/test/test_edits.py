@@ -8,11 +8,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client import Source
 from dfs.client.download.download import partial_path
 from dfs.client.errors import ChunkUnreadable
+from dfs.client.parts import edits
 from dfs.client.parts.edits import Edit, Shared
 from dfs.client.parts.recipes import RecipeQueue
+from dfs.client.upload_route import upload_any
 from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.tables import queries
-from dfs.protocol.errors import BadRequest, PreconditionFailed, Unavailable, UnknownRequest
+from dfs.protocol.errors import BadRequest, ClusterFull, PreconditionFailed, Unavailable, UnknownRequest
 from dfs.protocol.values import Properties
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.cluster.inspection import store_of
@@ -75,6 +77,21 @@ class EditTests(SynchronousTestCase):
 
         await fs.store_edit(Edit("file", info.file_id, 50_000, rest, new_bytes, Properties()))
         self.assertTrue(await self.client.download("file") == b"n" * 40_000 + OLD[40_000:])
+
+    @on_cluster
+    async def test_no_space_for_rest(self, fs):
+        """It also goes on without that if the disks have space only for the change."""
+
+        async def upload(requests, source, options):
+            if len(source) > 40_000:
+                raise ClusterFull("the disks are full")
+            return await upload_any(requests, source, options)
+
+        file = await EditedFile.upload(fs, "file", OLD)
+        self.patch(edits, "upload_any", upload)
+        file.write(0, b"n" * 40_000)
+        await file.store()
+        self.assertTrue(await self.client.download("file") == file.content)
 
     @on_cluster
     async def test_refusals(self, fs):
