@@ -219,6 +219,10 @@ class Files:
             if not (self._user.may(Right.WRITE, name) or self._user.uses_tags):
                 raise refusal(errno.EACCES)
 
+    def _may_edit(self, name: str) -> bool:
+        """Whether the user may edit a stored file.  That takes the right to read it, as a copy does."""
+        return self._user is None or self._user.may(Right.READ, name) or self._user.uses_tags
+
     async def open(self, inode: Inode, flags: int, is_fresh: bool = False) -> Handle:
         """
         Open a file.  Raises ESTALE where the name has another version now: the kernel then looks it up and opens that.
@@ -704,8 +708,10 @@ class Files:
 
     async def can_store_unasked(self, file: OpenFile) -> bool:
         """Whether the cluster answers, and knows drafts.  A store would hold up the program's writes while the cluster
-        is away.
+        is away.  A user who may not edit would send the whole file each time, so only its appends are stored.
         """
+        if not (file.is_appended or self._may_edit(file.inode.name)):
+            return False
         try:
             with suppress(FileNotFound, Forbidden):
                 await self._client.stat(file.inode.name)
@@ -750,8 +756,10 @@ class Files:
         return reason is not StoreReason.CLOSED
 
     def _is_edit(self, file: OpenFile) -> bool:
-        """Whether a file has holes to keep, or enough bytes that need not be sent."""
+        """Whether a file has holes to keep, or enough bytes that need not be sent, and may be edited."""
         copy = self._copy(file)
+        if file.inode.version and not self._may_edit(file.inode.name):
+            return False
         has_holes = any((each.file or file.inode).holes for each in copy.stored) or bool(copy.holes())
         return has_holes or sum(each.length for each in copy.stored) > MAX_UNSHARED
 

@@ -239,6 +239,22 @@ class DraftTests(SynchronousTestCase):
             await mount.files.release(handle)
 
     @on_mount
+    async def test_writer_who_may_not_read(self, mount):
+        """Such a user cannot edit.  So only appends are stored unasked, and each ``fsync`` sends the whole file."""
+        self.cluster.login = await self.fs.users.add("camera", ["a/:write,list"])
+        blind = Mount(self, await self.cluster.client().enter())
+        await blind.files.check_writable("a/film")
+        handle = await blind.create("a/film")
+        for part in (OLD[:2000], NEW[:2000]):
+            await blind.write(handle, handle.file.inode.size, part)
+            self.assertFalse(await blind.files.can_store_unasked(handle.file))
+            await blind.files.sync(handle)
+        await blind.write(handle, None, b"line")
+        self.assertTrue(await blind.files.can_store_unasked(handle.file))
+        await blind.files.release(handle)
+        self.assertTrue(await mount.stored("a/film") == OLD[:2000] + NEW[:2000] + b"line")
+
+    @on_mount
     async def test_former_release(self, mount):
         """While a server of 0.8.0 is among the members, each ``fsync`` is a version, and nothing is stored unasked."""
         self.patch(FeatureLevel, "has", lambda _, level: level < LEVEL_11)
