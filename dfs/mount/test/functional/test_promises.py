@@ -53,7 +53,7 @@ class IdentityTests(PromiseCase):
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
             self.growing_file, self.children, self.copies, self.locks, self.record_locks, self.shared_logs,
-            self.folder_race, self.change_times, self.new_mount,
+            self.folder_race, self.change_times, self.mapped_hole, self.new_mount,
         ):  # fmt: skip
             step()
         self.log()
@@ -80,6 +80,14 @@ class IdentityTests(PromiseCase):
             (self.b / "both").write_bytes(b"THERE")
             os.fsync(log)
             self.assertEqual(os.pread(reader.fileno(), 4, 0), b"THER")
+
+    def mapped_hole(self):
+        with (self.a / "mapped").open("w+b", 0) as file:
+            file.truncate(1 << 20)
+            with mmap.mmap(file.fileno(), 0) as mapped:
+                mapped[8192:8196] = b"data"
+                self.assertGreater(os.fstat(file.fileno()).st_blocks, 0)  # or `tar --sparse` does not look for data
+                self.assertEqual(os.lseek(file.fileno(), 0, os.SEEK_DATA), 8192)
 
     def children(self):
         for mode in ("wb", "w+b"):
