@@ -32,6 +32,7 @@ class GateTests(SynchronousTestCase):
         wider = evolve(grant, mac=GrantedRange(0, 20, 100).encode() + grant.mac[RANGE_LENGTH:])
         for wrong in (
             (wider, TICKET.session, 1, 0),
+            (evolve(grant, expires_ms=2000), TICKET.session, 1, 0),
             (grant, b"another session!", 1, 0),
             (grant, TICKET.session, 2, 0),
             (grant, TICKET.session, 1, 2000),

@@ -1,16 +1,21 @@
-"""Serves a chunk of which a partial grant opens only a window (doc/adr/partial-grants.md).
+"""Serves a chunk of which partial grants open only some windows (doc/adr/partial-grants.md).
 
 Problem: a reader gets more than it asks for.  Streams carry whole pieces, and a lost shard is decoded from the same
 range of the other shards, which hold other bytes of the chunk.
 
-Design: the bytes outside the window are *blinded*: XORed with a pad that only servers can derive from the grant.  The
-erasure code is linear, so the server of a parity shard adds the parity of the data shards' pads.  The reader thus sees
-the shards of a chunk whose hidden bytes are encrypted, and decodes the window as usual.
+Design: the bytes outside the windows are *blinded*: XORed with a pad that only servers can derive from the first grant.
+The erasure code is linear, so the server of a parity shard adds the parity of the data shards' pads.  The reader thus
+sees the shards of a chunk whose hidden bytes are encrypted, and decodes the windows as usual.  Reads with different
+further grants share a pad.  Comparing them shows it only where one of those grants opens the bytes anyway.
+
+Nothing is decoded from a batch, so it has only copies, and zeros for their hidden bytes.
 
 Invariant: bytes that a request names are blinded only if the request says that it expects that.
 """
 
+import hashlib
 import hmac
+from collections.abc import Sequence
 
 from attrs import evolve, frozen
 from Crypto.Cipher import AES
@@ -30,9 +35,9 @@ from dfs.runtime.interfaces import IThreads
 
 @frozen
 class Blinding:
-    """The window that a grant opens of one chunk, and the ``key`` of the pad for the rest."""
+    """The windows that a read's grants open of one chunk, and the ``key`` of the pad for the rest."""
 
-    window: Window
+    windows: Sequence[Window]
     key: bytes
     threads: IThreads
 
@@ -49,6 +54,13 @@ class Blinding:
             )
         return blinded
 
+    def with_zeros(self, copy: memoryview) -> tuple[memoryview, bytes]:
+        """A whole copy with zeros for its hidden bytes, and the SHA-256 of the stored ones.  Blocks."""
+        shown = memoryview(bytearray(len(copy)))
+        for start, end in self.windows:
+            shown[start:end] = copy[start:end]
+        return shown, hashlib.sha256(copy).digest()
+
 
 @frozen
 class _BlindedReplica:
@@ -60,10 +72,11 @@ class _BlindedReplica:
     _length: int
 
     def is_open(self, offset: int, length: int) -> bool:
-        """Whether this range of the replica consists of bytes of the window.  No range of a parity shard does."""
+        """Whether this range of the replica lies within one window.  No range of a parity shard does."""
         position = position_of(self._index)
         is_data = position < data_of(self._index)
-        return is_data and self._blinding.window.covers(position * self._length + offset, length)
+        first = position * self._length + offset
+        return is_data and any(window.covers(first, length) for window in self._blinding.windows)
 
     async def read(self, offset: int, length: int, digest: Digest | None = None) -> list[Block]:
         blocks = await self._replica.read(offset, length, digest)
@@ -86,15 +99,16 @@ class _BlindedReplica:
         return blinded
 
     def _pad(self, position: int, block: Block) -> bytearray:
-        """The pad of the data shard at ``position``, for the range of this block.  It is zero within the window."""
+        """The pad of the data shard at ``position``, for the range of this block.  It is zero within the windows."""
         index = self._index - position_of(self._index) + position
         counter = block.offset // AES.block_size
         cipher = AES.new(self._blinding.key, AES.MODE_CTR, nonce=index.to_bytes(8, "big"), initial_value=counter)
         pad = bytearray(cipher.encrypt(bytes(block.length)))
 
         first = position * self._length + block.offset
-        start = max(self._blinding.window.start - first, 0)
-        end = min(self._blinding.window.end - first, block.length)
-        if start < end:
-            pad[start:end] = bytes(end - start)
+        for window in self._blinding.windows:
+            start = max(window.start - first, 0)
+            end = min(window.end - first, block.length)
+            if start < end:
+                pad[start:end] = bytes(end - start)
         return pad

@@ -5,7 +5,7 @@ and reports it to metadata.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from twisted.internet.defer import Deferred
@@ -26,6 +26,7 @@ from dfs.protocol.interfaces import IOutgoingStream
 from dfs.protocol.limits import MAX_BATCH
 from dfs.protocol.messages import ChunkHead, ChunksHead, FoundChunk, GetChunk, GetChunks
 from dfs.protocol.values import ChunkRef
+from dfs.runtime.interfaces import IThreads
 
 _log = Logger()
 
@@ -52,11 +53,28 @@ def _aborting(stream: IOutgoingStream) -> Iterator[None]:
         stream.abort(InternalError("a read failed"))
 
 
+def _batch(
+    found: Sequence[memoryview | DFSError], blindings: Sequence[Blinding | None]
+) -> tuple[ChunksHead, list[memoryview]]:
+    """The header of a batch, and the bytes that follow it.  Blocks if any chunk has a blinding."""
+    results = []
+    contents = []
+    for each, blinding in zip(found, blindings, strict=True):
+        if isinstance(each, DFSError):
+            results.append(FoundChunk(0, refusal_of(each)))
+            continue
+        content, sha256 = (each, None) if blinding is None else blinding.with_zeros(each)
+        results.append(FoundChunk(len(content), None, sha256))
+        contents.append(content)
+    return ChunksHead(tuple(results)), contents
+
+
 class Gets:
     """Serves reads and limits their number.  A read counts until its reader has taken all its bytes."""
 
-    def __init__(self, clock: IReactorTime, store: ChunkStore) -> None:
+    def __init__(self, clock: IReactorTime, threads: IThreads, store: ChunkStore) -> None:
         self._clock = clock
+        self._threads = threads
         self._store = store
         self.traffic = ClientTraffic()
         self._hosts: Counter[str] = Counter()  # reads of each address
@@ -76,7 +94,7 @@ class Gets:
         ``host`` is the reader's address.  Raises ReplicaNotFound, ReplicaCorrupt, BadRequest, Busy, DiskFailed,
         Forbidden.
 
-        :param blinding: if the reader's grant opens only a range of the chunk.
+        :param blinding: if the reader's grants open only some ranges of the chunk.
         """
         self._check_capacity(host)
         ref = ChunkRef(request.file_id, request.index, request.generation)
@@ -104,26 +122,29 @@ class Gets:
         self._clock.callLater(0, self._start, reading, source, start, end, sha256, stream, host)
         return ChunkHead(footer.length, footer.sha256)
 
-    async def open_many(self, request: GetChunks, stream: IOutgoingStream, host: str) -> ChunksHead:
+    async def open_many(
+        self, request: GetChunks, stream: IOutgoingStream, host: str, blindings: Sequence[Blinding | None]
+    ) -> ChunksHead:
         """Read a batch of small chunks, and return its header.  Their bytes follow from the next turn of the reactor
         on.  It counts as one read.  Raises Busy, DiskFailed.
+
+        :param blindings: for each chunk, as in :meth:`open`.
         """
         self._check_capacity(host)
         self._hosts[host] += 1
         try:
             refs = [ChunkRef(each.file_id, each.index, each.generation) for each in request.chunks]
             found = await (self._read_for_run(refs) if host == SERVERS else self._store.get_small(refs, MAX_BATCH))
+            head: ChunksHead
+            if any(blindings):
+                head, contents = await self._threads.run(_batch, found, blindings)
+            else:
+                head, contents = _batch(found, blindings)
         except BaseException:
             self._leave(host)
             raise
-        contents = [each for each in found if not isinstance(each, DFSError)]
         self._clock.callLater(0, self._send_batch, contents, stream, host)
-        return ChunksHead(
-            tuple(
-                FoundChunk(0, refusal_of(each)) if isinstance(each, DFSError) else FoundChunk(len(each), None)
-                for each in found
-            )
-        )
+        return head
 
     async def _read_for_run(self, refs: list[ChunkRef]) -> list[memoryview | DFSError]:
         """Read the small shards from which another server rebuilds a run.  It asks for a refused one again, alone."""

@@ -4,6 +4,9 @@ A plain file has chunks of its own.  A composed file has extents, each of which 
 Extents and chunks are fetched from metadata by pages, when they are needed.  Small pieces come located in their page,
 and a walk fetches them in batches, so that each costs no request of its own.  The pieces that edits have left of
 one chunk are read together, as a span.  A hole is read without any request.
+
+A reader with partial grants has one for each piece, and a span or a batch carries those of all its pieces.  The other
+bytes that it brings are not the chunk's, so it serves no piece whose grant it lacked.
 """
 
 import hashlib
@@ -11,7 +14,7 @@ import math
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 
@@ -20,7 +23,7 @@ from dfs.client.download.replicas import ChunkRange, Span
 from dfs.client.errors import ChunkUnreadable, FileGone
 from dfs.codec.record import evolve
 from dfs.protocol.errors import FileNotFound
-from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_TOGETHER
+from dfs.protocol.limits import MAX_BATCH, MAX_MORE_BATCH_GRANTS, MAX_MORE_GRANTS, MAX_SMALL, MAX_TOGETHER
 from dfs.protocol.messages import (
     ChunkInfo,
     ChunkPage,
@@ -33,20 +36,46 @@ from dfs.protocol.messages import (
     LocatedExtent,
     ShownBy,
 )
-from dfs.protocol.security.partial_grants import range_of, window_of
-from dfs.protocol.values import CHUNK_SIZE, HOLE, NO_DIGEST, ChunkId, FileId, Generation, NodeState, extended_digest
+from dfs.protocol.security.partial_grants import Window, range_of, window_of
+from dfs.protocol.values import (
+    CHUNK_SIZE,
+    HOLE,
+    NO_DIGEST,
+    ChunkId,
+    FileId,
+    Generation,
+    NodeState,
+    ReadGrant,
+    extended_digest,
+)
 from dfs.runtime.concurrency import gather
 from dfs.runtime.locks import Lock, locked
 
 CHUNKS_PER_PAGE = 64  # chunks that are listed at once; as many such pages are kept
 EXTENTS_PER_PAGE = 256  # extents that are listed at once
 MAX_GAP = 256 << 10  # bytes between two pieces of a span, which are read for nothing
-SPAN_EXTENTS = 128  # that are searched for the pieces of a span
-KEPT_SPANS = 4  # of a walk, each of at most MAX_BATCH bytes
+SPAN_EXTENTS = MAX_MORE_GRANTS  # that are searched for the pieces of a span
+KEPT_SPANS = 64  # of a walk
+KEPT_SPAN_BYTES = 4 * MAX_BATCH  # of all these
 MAX_REPLACEMENTS = 10  # how often a file may be replaced while it is read
 
-type ReadSmall = Callable[[FileInfo, ChunkInfo], Coroutine[Deferred[Any], Any, bytes | None]]
-"""Reads the only chunk of some content in a batch with others.  It gives None if that needs a read of its own."""
+type ReadSmall = Callable[[FileInfo, ChunkInfo, tuple[ReadGrant, ...]], Coroutine[Deferred[Any], Any, bytes | None]]
+"""Reads the only chunk of some content in a batch with others.  The grants are partial ones beside the chunk's own.
+It gives None if the chunk needs a read of its own."""
+
+type Taken = tuple[int, ChunkRange]
+"""A range of a chunk, after its offset in the file."""
+
+type Batch = dict[tuple[FileId, Window], bytes | None]
+"""For each content, and each window of it that a grant has opened: what ReadSmall gave."""
+
+
+class _SmallRead(NamedTuple):
+    """The arguments of one call of ReadSmall."""
+
+    content: FileInfo
+    chunk: ChunkInfo
+    more_grants: list[ReadGrant]
 
 
 def is_composed(info: FileInfo) -> bool:
@@ -139,7 +168,7 @@ class ChunkMap:
     def learn(self, located: Sequence[LocatedExtent]) -> None:
         """Keep the extents and chunks that came with the answer to OpenRange."""
         if is_composed(self.info):
-            self._extents = [_with_small_chunk(each) for each in located]
+            self._extents = [_as_listed(each) for each in located]
         for each in located:
             known = self._pages.get(each.extent.content.file_id, (0.0, {}))[1]
             self._keep(each.extent.content.file_id, (*known.values(), *each.chunks))
@@ -160,24 +189,30 @@ class ChunkMap:
         return self.info.size
 
     def span_from(self, part: ChunkRange, start: int, end: int) -> Span | None:
-        """The span of a located range at ``start`` with later ones of its chunk before ``end``.  None if it is alone,
-        or if its grant does not open the gaps.
-        """
-        if part.shown_by is None or part.length >= MAX_BATCH or range_of(part.chunk.grant) is not None:
+        """The span of a located range at ``start`` with later ones of its chunk before ``end``.  None if alone."""
+        if part.shown_by is None or part.length >= MAX_BATCH:
             return None
+        index = part.chunk.index
+        grants = [first] if (first := part.chunk.grant) is not None and range_of(first) is not None else []
         reach = part.offset + part.length
         limit = min(part.offset + MAX_BATCH, part.chunk.length)
         place = self._place_of(start) + 1
+
         for extent in self._extents[place : place + SPAN_EXTENTS]:
             if extent.start >= end:
                 break
-            if extent.content.file_id == part.file_id:
-                within = extent.offset - part.chunk.index * extent.content.chunk_size
-                its_end = min(within + min(extent.length, end - extent.start), part.chunk.length)
-                if not reach <= within < its_end <= limit or within - reach > MAX_GAP:
+            if extent.content.file_id != part.file_id:
+                continue
+            within = extent.offset - index * extent.content.chunk_size
+            its_end = min(within + min(extent.length, end - extent.start), part.chunk.length)
+            if not reach <= within < its_end <= limit or within - reach > MAX_GAP:
+                break
+            if grants:
+                if (grant := _partial_grant(extent)) is None:
                     break
-                reach = its_end
-        return Span(part.offset, reach - part.offset) if reach > part.offset + part.length else None
+                grants.append(grant)
+            reach = its_end
+        return Span(index, part.offset, reach - part.offset, grants) if reach > part.offset + part.length else None
 
     async def locate(self, offset: int, end: int) -> tuple[Extent, ChunkRange]:
         """Find the chunk that holds the byte at ``offset``.  Returns its extent, and the range of the chunk up to
@@ -200,35 +235,50 @@ class ChunkMap:
             chunks = await self._list_chunks(content.file_id, index - index % CHUNKS_PER_PAGE, shown_by)
             if index not in chunks:  # metadata may answer with fewer than it was asked for
                 chunks = await self._list_chunks(content.file_id, index, shown_by)
-        elif not window_of(chunks[index].grant, index).covers(within, length):  # it came for another extent
+        elif extent.grant is None and not window_of(chunks[index].grant, index).covers(within, length):
+            # The grant came for another extent.
             count = (extent.offset + extent.length - 1) // content.chunk_size + 1 - index
             chunks = await self._list_chunks(content.file_id, index, shown_by, min(count, CHUNKS_PER_PAGE))
-        length = min(length, chunks[index].length - within)
-        return extent, ChunkRange(self.info.name, content.file_id, chunks[index], within, length, shown_by)
+        chunk = chunks[index] if extent.grant is None else evolve(chunks[index], grant=extent.grant)
+        length = min(length, chunk.length - within)
+        return extent, ChunkRange(self.info.name, content.file_id, chunk, within, length, shown_by)
 
-    async def fetch_small(self, offset: int, end: int) -> dict[FileId, bytes | None]:
-        """Fetch one batch: the small pieces among the listed extents of a range.  Returns each content's bytes, or None
-        where it needs a read of its own.
-        """
+    async def fetch_small(self, offset: int, end: int) -> Batch:
+        """Fetch one batch: the small pieces among the listed extents of a range."""
         if self._read_small is None:
             return {}
-        batch: dict[FileId, tuple[FileInfo, ChunkInfo]] = {}
+        reads: dict[tuple[FileId, bool], _SmallRead] = {}  # by content, and by whether its grants are partial
         room = MAX_BATCH
         for extent in self._extents[self._place_of(offset) :]:
-            if extent.start >= end or len(batch) == MAX_TOGETHER:
+            if extent.start >= end:
                 break
-            if extent.chunk is not None and _is_batched(extent, offset, end):
-                if (room := room - extent.chunk.length) < 0:
+            if extent.chunk is None or not _is_batched(extent, offset, end):
+                continue
+            grant = _partial_grant(extent)
+            key = extent.content.file_id, grant is not None
+            if key not in reads:
+                if (room := room - extent.chunk.length) < 0 or len(reads) == MAX_TOGETHER:
                     break
-                batch[extent.content.file_id] = extent.content, extent.chunk
-        readings = [self._read_small(*each) for each in batch.values()]
-        return dict(zip(batch, await gather(self._context.runtime.reactor, readings), strict=True))
+                reads[key] = _SmallRead(extent.content, extent.chunk, [])
+            elif grant is not None:
+                if len(reads[key].more_grants) == MAX_MORE_BATCH_GRANTS:
+                    break
+                reads[key].more_grants.append(grant)
+
+        readings = [self._read_small(each.content, each.chunk, tuple(each.more_grants)) for each in reads.values()]
+        found = await gather(self._context.runtime.reactor, readings)
+        return {
+            (read.content.file_id, window_of(grant, 0)): data
+            for read, data in zip(reads.values(), found, strict=True)
+            for grant in (read.chunk.grant, *read.more_grants)
+        }
 
     async def _extent_at(self, offset: int) -> Extent:
         now = self._context.runtime.reactor.seconds()
         if _covers(self._extents, offset):
             extent = self._extents[self._place_of(offset)]
-            if extent.chunk is None or now - self._extents_listed_at <= self._fresh:
+            can_age = extent.chunk is not None or extent.grant is not None
+            if not can_age or now - self._extents_listed_at <= self._fresh:
                 return extent
         self._extents = await self._list_extents(offset)
         self._extents_listed_at = now
@@ -261,21 +311,31 @@ class ChunkMap:
         return self._pages[content][1]
 
 
-def _with_small_chunk(located: LocatedExtent) -> Extent:
+def _as_listed(located: LocatedExtent) -> Extent:
     """The extent as a page of extents has it."""
     content = located.extent.content
-    is_small = content.count == len(located.chunks) == 1 and content.size <= MAX_BATCH
-    return evolve(located.extent, chunk=located.chunks[0]) if is_small else located.extent
+    if content.count == len(located.chunks) == 1 and content.size <= MAX_BATCH:
+        return evolve(located.extent, chunk=located.chunks[0])
+    if located.chunks and range_of(located.chunks[0].grant) is not None:
+        return evolve(located.extent, grant=located.chunks[0].grant)
+    return located.extent
+
+
+def _partial_grant(extent: Extent) -> ReadGrant | None:
+    """The partial grant that came with an extent, if any."""
+    grant = extent.grant if extent.chunk is None else extent.chunk.grant
+    return None if range_of(grant) is None else grant
 
 
 def _is_batched(extent: Extent, offset: int, end: int) -> bool:
     """Whether a read of this range fetches the extent in a batch.  That brings its whole chunk, which must not be much
-    more than is wanted, and which the grant must open.
+    more than is wanted.  A partial grant opens no shard in a batch, so its chunk must be too small to be coded.
     """
+    if extent.chunk is None:
+        return False
     wanted = min(end, extent.start + extent.length) - max(offset, extent.start)
-    return (
-        extent.chunk is not None and extent.chunk.length - wanted < MAX_SMALL and range_of(extent.chunk.grant) is None
-    )
+    length = extent.chunk.length
+    return length <= MAX_SMALL or (length - wanted < MAX_SMALL and _partial_grant(extent) is None)
 
 
 def _covers(extents: Sequence[Extent], offset: int) -> bool:
@@ -289,24 +349,46 @@ class ChunkWalk:
         self.info = chunks.info
         self._skips_holes = skips_holes
         self._spans: dict[tuple[FileId, int], Span] = {}  # the latest, by content and chunk
+        self._waiting: dict[Span, list[Taken]] = {}  # the pieces of each span that a worker is reading
         self._chunks = chunks
         self._offset = offset
         self.end = end
         self._hashes = hashlib.sha256()  # the digest of a plain file
         self._digest = NO_DIGEST  # the digest of a composed file
-        self._batch: dict[FileId, bytes | None] = {}  # the latest batch of small pieces
+        self._batch: Batch = {}  # the latest batch of small pieces
 
-    async def take(self) -> tuple[int, ChunkRange] | None:
+    async def take(self) -> Taken | None:
         """The next chunk's range that lies within the walk, with its offset in the file.  None at the end."""
         return await locked(self._chunks.lock, self._take) if self._offset < self.end else None
 
-    async def _take(self) -> tuple[int, ChunkRange] | None:
+    async def work(self, read: Callable[[int, ChunkRange], Awaitable[None]], first: Taken | None = None) -> None:
+        """Be one of several workers that pass the ranges to ``read``, in any order.  The worker that reads a span gets
+        its further pieces too, so that the others go on to the next spans and do not wait for it.
+
+        :param first: a range that was taken for this worker.
+        """
+        taken = first or await self.take()
+        while taken is not None:
+            span = taken[1].span
+            if span is None or span.is_tried:
+                await read(*taken)
+            elif span in self._waiting:
+                self._waiting[span].append(taken)
+            else:
+                self._waiting[span] = [taken]
+                for piece in self._waiting[span]:  # the list grows meanwhile
+                    await read(*piece)
+                del self._waiting[span]
+            taken = await self.take()
+
+    async def _take(self) -> Taken | None:
         while (start := self._offset) < self.end:
             extent, part = await self._chunks.locate(start, self.end)
             if _is_batched(extent, start, self.end):
-                if part.file_id not in self._batch:
+                key = part.file_id, window_of(part.chunk.grant, 0)
+                if key not in self._batch:
                     self._batch = await self._chunks.fetch_small(start, self.end)
-                part = evolve(part, fetched=self._batch.get(part.file_id))
+                part = evolve(part, fetched=self._batch.get(key))
             elif not extent.is_hole and (span := self._span(part, start)) is not None:
                 part = evolve(part, span=span)
 
@@ -327,9 +409,9 @@ class ChunkWalk:
         if span is None or not span.covers(part.offset, part.length):
             span = self._chunks.span_from(part, start, self.end)
         if span is not None and part.offset + part.length < span.offset + span.length:
-            if len(self._spans) >= KEPT_SPANS:
-                del self._spans[next(iter(self._spans))]
             self._spans[key] = span
+            while len(self._spans) > KEPT_SPANS or sum(each.length for each in self._spans.values()) > KEPT_SPAN_BYTES:
+                del self._spans[next(iter(self._spans))]
         return span
 
     def check(self) -> None:

@@ -27,6 +27,7 @@ from dfs.client.destination import FileDestination, MemoryDestination, PieceDest
 from dfs.client.download.chunk_map import ChunkMap, ChunkWalk, ReadSmall
 from dfs.client.download.prefetch import STALL_TIMEOUT, Borrow, Prefetch
 from dfs.client.download.read import read_into
+from dfs.client.download.replicas import ChunkRange
 from dfs.client.errors import ChunkUnreadable, FileGone, LocalFileError, OutputExists
 from dfs.client.progress import Meter
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly, SyncFailed
@@ -195,7 +196,8 @@ class FileDownload:
         try:
             await self._threads.run(file.truncate, self._info.size)
             chunks = self._chunks.walk(skips_holes=not known)  # what an earlier try has left may be damaged
-            await gather(self._context.runtime.reactor, (self._work(file, chunks, known) for _ in range(parallel)))
+            write = partial(self._write, file, known)
+            await gather(self._context.runtime.reactor, (chunks.work(write) for _ in range(parallel)))
             chunks.check()
             if self._info.holes and not known:
                 self._meter.advance(self._info.holes)
@@ -229,16 +231,14 @@ class FileDownload:
             raise OutputExists(f"{self._path} exists already", "choose another --out, or overwrite it with --force")
         return replaced
 
-    async def _work(self, file: IDiskFile, chunks: ChunkWalk, known: bool) -> None:
-        while (part := await chunks.take()) is not None:
-            start, wanted = part
-            if known and wanted.whole and await self._threads.run(chunk_is_there, file, start, wanted.chunk):
-                self._meter.skip(wanted.length)
-            else:
-                destination = FileDestination(file, start, wanted.offset, wanted.length)
-                read = partial(read_into, self._context, wanted, destination, self._meter)
-                # Shards are gathered in memory, and a copy is written as it comes.
-                await (self._memory.holding(wanted.length, read) if wanted.chunk.stripe else read())
+    async def _write(self, file: IDiskFile, known: bool, start: int, wanted: ChunkRange) -> None:
+        if known and wanted.whole and await self._threads.run(chunk_is_there, file, start, wanted.chunk):
+            self._meter.skip(wanted.length)
+            return
+        destination = FileDestination(file, start, wanted.offset, wanted.length)
+        read = partial(read_into, self._context, wanted, destination, self._meter)
+        # Shards are gathered in memory, and a copy is written as it comes.
+        await (self._memory.holding(wanted.length, read) if wanted.chunk.stripe else read())
 
 
 async def download_to_stream(

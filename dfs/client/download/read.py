@@ -43,10 +43,11 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
         await _hand_over(context, wanted, 0, wanted.fetched, destination, meter)
         return
     if (span := wanted.span) is not None:
-        if (data := span.data) is None:
-            data = await locked(span.lock, partial(_read_span, context, wanted, span))
-        await _hand_over(context, wanted, span.offset, data, destination, meter)
-        return
+        if not span.is_tried:
+            await locked(span.lock, partial(_read_span, context, wanted, span))
+        if span.data is not None:
+            await _hand_over(context, wanted, span.offset, span.data, destination, meter)
+            return
 
     listed = wanted.chunk.grant
     renewed = context.renewed.get(wanted.file_id)
@@ -57,7 +58,7 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
     rounds = 0
     while True:
         stripe = wanted.chunk.stripe
-        fetch = ShardFetch(context, wanted, stripe, tries) if stripe else Fetch(context, wanted, tries, tries.moved)
+        fetch = _fetch(context, wanted, tries)
         if await fetch.run(destination):
             break
         rounds += 1
@@ -71,6 +72,11 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
     if meter is not None:
         meter.advance(wanted.length)
         meter.short_circuit += fetch.local
+
+
+def _fetch(context: Context, wanted: ChunkRange, tries: Tries) -> Fetch | ShardFetch:
+    stripe = wanted.chunk.stripe
+    return ShardFetch(context, wanted, stripe, tries) if stripe else Fetch(context, wanted, tries, tries.moved)
 
 
 async def _hand_over(
@@ -90,10 +96,23 @@ async def _hand_over(
         meter.advance(wanted.length)
 
 
-async def _read_span(context: Context, wanted: ChunkRange, span: Span) -> bytearray:
-    if span.data is None:
-        span.data = await read_chunk(context, evolve(wanted, offset=span.offset, length=span.length, span=None))
-    return span.data
+async def _read_span(context: Context, piece: ChunkRange, span: Span) -> None:
+    """Read the span of a piece, unless another piece has done so meanwhile.
+
+    Partial grants get one try.  Only a piece's own read can renew its grant, and be served by a server of 0.8.0.
+    """
+    if span.is_tried:
+        return
+    wanted = evolve(piece, offset=span.offset, length=span.length, span=None)
+    if span.grants:
+        first, *more = span.grants
+        wanted = evolve(wanted, chunk=evolve(piece.chunk, grant=first), is_blinded=True, more_grants=tuple(more))
+        destination = MemoryDestination(span.offset, span.length)
+        if await _fetch(context, wanted, Tries(lambda: None)).run(destination):
+            span.data = destination.data
+    else:
+        span.data = await read_chunk(context, wanted)
+    span.is_tried = True
 
 
 async def read_chunk(context: Context, wanted: ChunkRange) -> bytearray:

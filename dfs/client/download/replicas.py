@@ -21,7 +21,7 @@ from dfs.protocol.errors import Cancelled, InternalError, ReplicaCorrupt
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica, ShownBy
 from dfs.protocol.security.partial_grants import WHOLE_CHUNK, window_of
-from dfs.protocol.values import HOLE, PIECE, FileId, NodeState
+from dfs.protocol.values import HOLE, PIECE, FileId, NodeState, ReadGrant
 from dfs.runtime.concurrency import cancellable
 from dfs.runtime.locks import Lock
 
@@ -51,16 +51,25 @@ def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int,
 
 
 class Span:
-    """A range of a chunk that is read once for several pieces of a file, with the short gaps between them."""
+    """A range of a chunk that is read once for several pieces of a file, with the short gaps between them.
 
-    def __init__(self, offset: int, length: int) -> None:
+    :param grants: the partial grants of the pieces, if the reader may not see the gaps.  They come blinded then.
+    :ivar is_tried: the read has ended.  If it left no ``data``, each piece needs a read of its own.
+    """
+
+    def __init__(self, index: int, offset: int, length: int, grants: Sequence[ReadGrant]) -> None:
         self.offset = offset
         self.length = length
+        self.grants = grants
         self.lock = Lock()
+        self.is_tried = False
         self.data: bytearray | None = None
+        self._windows = [window_of(grant, index) for grant in grants] or [WHOLE_CHUNK]
 
     def covers(self, offset: int, length: int) -> bool:
-        return self.offset <= offset and offset + length <= self.offset + self.length
+        """Whether the span gives the true bytes of this range."""
+        is_within = self.offset <= offset and offset + length <= self.offset + self.length
+        return is_within and any(window.covers(offset, length) for window in self._windows)
 
 
 @record
@@ -73,8 +82,9 @@ class ChunkRange:
     offset: int
     length: int
     shown_by: ShownBy | None = None  # where the chunk is content of a composed file
-    fetched: bytes | None = None  # the whole chunk, verified, if it came in a batch already
-    is_blinded: bool = False  # a shard for decoding, in which the bytes that the grant hides are blinded
+    fetched: bytes | None = None  # the whole chunk, verified, if it came in a batch already.  Hidden bytes are zeros.
+    is_blinded: bool = False  # the bytes that the grants hide come blinded: in a span, or in a shard for decoding
+    more_grants: tuple[ReadGrant, ...] = ()  # the partial grants of a span, beside the chunk's own
     span: Span | None = None  # it has these bytes, and is read in their place
 
     @property
@@ -82,9 +92,14 @@ class ChunkRange:
         return self.file_id == HOLE
 
     @property
+    def begins_read(self) -> bool:
+        """False if the bytes come with those of an earlier piece, in a batch or a span."""
+        return self.fetched is None and (self.span is None or self.offset == self.span.offset)
+
+    @property
     def whole(self) -> bool:
-        """Whether the range covers the whole chunk."""
-        return self.offset == 0 and self.length == self.chunk.length and not self.is_hole
+        """Whether the range covers the whole chunk, so that its bytes have the chunk's hash."""
+        return self.offset == 0 and self.length == self.chunk.length and not self.is_hole and not self.is_blinded
 
     @property
     def is_cut(self) -> bool:
@@ -96,7 +111,7 @@ class ChunkRange:
         has a hash.
         """
         start = self.offset - self.offset % PIECE
-        sha256 = self.chunk.sha256 if self.whole and not self.is_blinded else b""
+        sha256 = self.chunk.sha256 if self.whole else b""
         return Expected(node, start, self.offset + self.length, self.chunk.length, sha256, self.chunk.fast_hash)
 
 
@@ -119,7 +134,9 @@ async def open_replica(context: Context, wanted: ChunkRange, destination: Destin
     try:
         sink = ChunkSink(context.runtime.threads, destination, wanted.expected_of(replica.node))
         named = wanted.file_id, chunk.index, chunk.generation
-        request = GetChunk(*named, wanted.offset, wanted.length, chunk.grant, context.is_proof, wanted.is_blinded)
+        request = GetChunk(
+            *named, wanted.offset, wanted.length, chunk.grant, context.is_proof, wanted.is_blinded, wanted.more_grants
+        )
         head, stream = await cancellable(connection.open_get(request, sink, context.idle_timeout))
         sink.attach(stream)
         if not isinstance(head, ChunkHead):

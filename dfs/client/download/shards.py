@@ -8,7 +8,7 @@ is decoded.  If one fails or is silent, other shards stand in for it:
   in its footer, and its bytes are compared with their CRCs.  The result must give the parity again
   (:func:`dfs.codec.erasure.recover`), and a whole slice must also have the hash of its shard.
 
-Under a partial grant the other shards come blinded (doc/adr/partial-grants.md).  The range decodes all the same.
+Under partial grants the other shards come blinded (doc/adr/partial-grants.md).  The range decodes all the same.
 """
 
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
@@ -112,7 +112,7 @@ class ShardFetch:
         fail.
         """
         ways: list[tuple[int, Reader]] = [
-            (position, partial(self._read, position, start, end)),
+            (position, partial(self._read, position, start, end, is_blinded=self._wanted.is_blinded)),
             (DECODED, partial(self._recover, position, start, end)),
         ]
         if not self._is_sound(position) and sum(map(self._is_sound, range(self._stripe.scheme.pieces))) >= self._k:
@@ -135,7 +135,7 @@ class ShardFetch:
             if made is None:
                 return None
             pieces += made
-        is_whole = end - start == self._length
+        is_whole = end - start == self._length and not self._wanted.is_blinded
         if is_whole and not await threads.run(has_hash, pieces, self._stripe.shards[position].sha256):
             raise _wrong(self._wanted)
         return pieces
@@ -144,7 +144,8 @@ class ShardFetch:
         """Read the same range from k of the shards at these positions.  Returns fewer if too many fail."""
         wanted = self._wanted
         is_granted = window_of(wanted.chunk.grant, wanted.chunk.index).covers(wanted.offset, wanted.length)
-        read = partial(self._read, is_blinded=wanted.is_cut and is_granted)  # else the pad would pass for the bytes
+        is_blinded = wanted.is_blinded or (wanted.is_cut and is_granted)  # else the pad would pass for the bytes
+        read = partial(self._read, is_blinded=is_blinded)
         return await self._collect({at: partial(read, at, start, end) for at in positions}, self._k, moved)
 
     def _shard(self, position: int, start: int, end: int, is_blinded: bool) -> ChunkRange:
@@ -205,7 +206,7 @@ class ShardFetch:
         await cancel_all(reactor, running.values())
         return {position: found.pop(position) for position in sorted(found)[:count]}
 
-    async def _read(self, position: int, start: int, end: int, moved: Moved, is_blinded: bool = False) -> Pieces | None:
+    async def _read(self, position: int, start: int, end: int, moved: Moved, is_blinded: bool) -> Pieces | None:
         destination = PieceDestination(start, end - start)
         fetch = Fetch(self._context, self._shard(position, start, end, is_blinded), self._tries, moved)
         if not await fetch.run(destination):

@@ -22,7 +22,7 @@ from dfs.client.small.coalesce import MAX_WAITING, Coalescer
 from dfs.client.small.shards import CodedPut, put_shards
 from dfs.codec.record import record
 from dfs.protocol import errors
-from dfs.protocol.blocks import cut_blocks
+from dfs.protocol.blocks import block_is_sound, cut_blocks
 from dfs.protocol.digests import matches
 from dfs.protocol.errors import (
     Advice,
@@ -49,6 +49,7 @@ from dfs.protocol.messages import (
     FilesStored,
     FinishCodedUploads,
     FinishOutcome,
+    FoundChunk,
     GetChunks,
     GetFile,
     NewUpload,
@@ -66,7 +67,8 @@ from dfs.protocol.messages import (
     WantedChunk,
 )
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import length_of
+from dfs.protocol.security.partial_grants import range_of
+from dfs.protocol.values import ReadGrant, length_of
 from dfs.runtime.concurrency import cancellable
 
 MAX_REQUEST_BYTES = 32 << 10
@@ -117,6 +119,17 @@ class SmallRead:
     length: int
     sha256: bytes
     fast_hash: bytes | None
+
+    @property
+    def is_cut(self) -> bool:
+        """Whether its grants hide some bytes."""
+        return range_of(self.chunk.grant) is not None
+
+    def is_committed(self, found: FoundChunk, content: bytes) -> bool:
+        """Whether a server has sent the committed bytes.  Of a cut chunk only the server can compute the hash."""
+        if self.is_cut and found.sha256 is not None:
+            return (found.sha256, len(content)) == (self.sha256, self.length)
+        return matches(content, self.sha256, self.fast_hash)
 
 
 def error_of(refusal: Refusal) -> DFSError:
@@ -271,7 +284,7 @@ class SharedRequests:
             raise FileNotFound(f"there is no file {which}")
         return opened
 
-    async def get(self, info: FileInfo, chunk: ChunkInfo) -> bytes:
+    async def get(self, info: FileInfo, chunk: ChunkInfo, more_grants: tuple[ReadGrant, ...] = ()) -> bytes:
         """One try to get a small chunk whole, compared with the committed hash.  It goes to a server that is about
         to be asked for others, if one of these is as good as any.  A medium chunk is read from its first replica,
         which has it in the kernel's cache.  Raises DFSError."""
@@ -283,7 +296,7 @@ class SharedRequests:
         if replica is None:
             replica = sound[int(self.context.runtime.random.random() * len(sound))]
             self._to_ask.add(replica.node)
-        wanted = WantedChunk(info.file_id, chunk.index, chunk.generation, chunk.grant)
+        wanted = WantedChunk(info.file_id, chunk.index, chunk.generation, chunk.grant, more_grants)
         read = SmallRead(replica, wanted, chunk.length, chunk.sha256, chunk.fast_hash)
         found = await self._gets[replica.node].add(read)
         if isinstance(found, DFSError):
@@ -369,7 +382,7 @@ class SharedRequests:
         self._to_ask.discard(replica.node)
         connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
         try:
-            sink = BatchSink()
+            sink = BatchSink(checks_blocks=any(part.is_cut for part in parts))
             request = GetChunks(tuple(part.chunk for part in parts))
             head, stream = await cancellable(connection.open_get(request, sink, context.idle_timeout))
             if not isinstance(head, ChunksHead):
@@ -387,7 +400,7 @@ class SharedRequests:
             start += found.length
             if found.refusal is not None:
                 outcomes.append(error_of(found.refusal))
-            elif not matches(piece, part.sha256, part.fast_hash):
+            elif not part.is_committed(found, piece):
                 outcomes.append(ReplicaCorrupt(f"{replica.node} sent other bytes than were committed"))
             else:
                 outcomes.append(piece)
@@ -396,9 +409,13 @@ class SharedRequests:
 
 @implementer(IBlockSink)
 class BatchSink:
-    """Collects the bytes of a batched read in memory, and refuses more than were committed."""
+    """Collects the bytes of a batched read in memory, and refuses more than were committed.
 
-    def __init__(self) -> None:
+    :param checks_blocks: compare each block with its checksums, because no hash will cover its bytes.
+    """
+
+    def __init__(self, checks_blocks: bool = False) -> None:
+        self._checks_blocks = checks_blocks
         self.whole: Deferred[bytes] = Deferred(lambda _: self._give_up(Cancelled("the reader gave up")))
         self._pieces: list[memoryview] = []
         self._length = 0
@@ -418,11 +435,16 @@ class BatchSink:
                 self._stream.refuse(error)
 
     def block_received(self, block: Block) -> None:
-        """Buffer a block, and fail if more bytes arrive than were committed."""
+        """Buffer a block, and fail if more bytes arrive than were committed, or damaged ones."""
         self._pieces += block.pieces
         self._length += block.length
-        if self._length > self._limit and not self._over:
-            error = ReplicaCorrupt("more bytes came than were committed")
+        if self._length > self._limit:
+            self._fail(ReplicaCorrupt("more bytes came than were committed"))
+        elif self._checks_blocks and not block_is_sound(block):
+            self._fail(ReplicaCorrupt("bytes with a wrong checksum came"))
+
+    def _fail(self, error: DFSError) -> None:
+        if not self._over:
             self._give_up(error)
             self.whole.errback(error)
 

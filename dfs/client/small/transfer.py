@@ -49,7 +49,7 @@ from dfs.protocol.messages import (
     WholeChunk,
 )
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import FileSpec, file_digest, label_name
+from dfs.protocol.values import FileSpec, ReadGrant, file_digest, label_name
 from dfs.runtime.byte_semaphore import holding_any
 from dfs.runtime.concurrency import gather
 from dfs.runtime.timeout import result_within
@@ -247,8 +247,13 @@ async def read_local(context: Context, info: FileInfo, chunk: ChunkInfo) -> list
     return await context.local_files.read(chunk.places, pieces)
 
 
-async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) -> bytes | None:
-    """Read and verify a whole small file in a batch with others.  Returns None if it needs a read of its own."""
+async def get_small(
+    requests: SharedRequests, info: FileInfo, chunk: ChunkInfo, more_grants: tuple[ReadGrant, ...] = ()
+) -> bytes | None:
+    """Read and verify a whole small file in a batch with others.  Returns None if it needs a read of its own.
+
+    :param more_grants: further partial grants beside the chunk's own.  The bytes that none opens come as zeros.
+    """
     if chunk.length > MAX_BATCH or file_digest(chunk.sha256) != info.digest:
         return None
     try:
@@ -256,9 +261,9 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
             return await _get_shards(requests, info, chunk, chunk.stripe)
         if chunk.places and len(chunk.replicas) > 1:  # on this machine a delay is the disk's, not the link's
             context = requests.context
-            reading = Deferred.fromCoroutine(requests.get(info, chunk))
+            reading = Deferred.fromCoroutine(requests.get(info, chunk, more_grants))
             return await result_within(context.runtime.reactor, context.hedge_after, reading)
-        return await requests.get(info, chunk)
+        return await requests.get(info, chunk, more_grants)
     except DFSError as error:
         _log.debug("{name} is fetched alone: {error}", name=info.name, error=error)
         return None

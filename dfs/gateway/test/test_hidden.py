@@ -4,10 +4,13 @@ import json
 
 from attrs import evolve
 
+from dfs.chunkserver.store.store import ChunkStore
+from dfs.chunkserver.transfer import get
 from dfs.client.s3_formats.s3_metadata import tags_of
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX
 from dfs.gateway.test.test_rights import ANN, RightsCase
+from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
 from dfs.protocol.messages import Source
 from dfs.protocol.security.partial_grants import window_of
@@ -122,3 +125,28 @@ class ExcerptTests(RightsCase):
         self.s3.put_object(**BOX, Key="v", Body=bytes(100))
         self.copy_range({"Key": "v", "VersionId": version_id}, 7, 17)
         self.assertEqual(self.do(self.fs.read("open/a")), EXCERPT)
+
+    def read_excerpt(self):
+        """Read an excerpt with a partial grant.  It is small, so it is first asked for in a batch."""
+        self.do(self.fs.copy(Source("box/whole", offset=7, length=len(EXCERPT)), "open/a"))
+        self.ann(statement("GetObject", "open/*"))
+        return self.do(self.direct(self.login).read("open/a"))
+
+    def test_batch_of_other_bytes(self):
+        """A reader who cannot compute a chunk's hash still notices a replica that has other bytes."""
+
+        async def get_small(store, refs, limit):
+            return [memoryview(WHOLE.upper()) for _ in refs]
+
+        self.patch(ChunkStore, "get_small", get_small)
+        self.assertEqual(self.read_excerpt(), EXCERPT)
+
+    def test_batch_damaged_on_its_way(self):
+        """It also notices bytes that changed after the server had checked them."""
+
+        def damaged(content, offset):
+            (block,) = cut_blocks(content, offset)
+            return [evolve(block, pieces=(memoryview(WHOLE.upper()),))]
+
+        self.patch(get, "cut_blocks", damaged)
+        self.assertEqual(self.read_excerpt(), EXCERPT)

@@ -21,7 +21,7 @@ from dfs.protocol.messages.rights import GET, Chunks
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.credentials import bound, session_of
 from dfs.protocol.security.partial_grants import NO_END, GrantedRange
-from dfs.protocol.values import FileId
+from dfs.protocol.values import FileId, ReadGrant
 
 READ_VALID_MS = 600_000
 """So long a file that is open can be read after the right to it was taken away."""
@@ -90,19 +90,21 @@ class SessionGrants:
         return _range_shown(await self._services.database.read_stale(queries.whole_extent, file_id, offset))
 
     def _readable(self, session: bytes, request: Any, answer: object, ranges: Iterable[GrantedRange | None]) -> object:
-        """The answer with a read grant in each chunk.
+        """The answer with a read grant in each chunk, and in each listed extent that needs a partial one.
 
         :param ranges: to which the grants are limited, in the order of the answer's extents.
         """
         keys = self._services.keys
         limits = chain(ranges, repeat(None))
 
-        def granted(chunks: tuple[Any, ...], file_id: FileId, limit: GrantedRange | None = None) -> tuple[Any, ...]:
+        def sign(file_id: FileId, limit: GrantedRange | None) -> ReadGrant:
             expires_ms = self._now_ms() + READ_VALID_MS
             if limit is None:
-                grant = keys.sign_read(session, file_id, expires_ms)
-            else:
-                grant = keys.sign_partial_read(session, file_id, expires_ms, limit)
+                return keys.sign_read(session, file_id, expires_ms)
+            return keys.sign_partial_read(session, file_id, expires_ms, limit)
+
+        def granted(chunks: tuple[Any, ...], file_id: FileId, limit: GrantedRange | None = None) -> tuple[Any, ...]:
+            grant = sign(file_id, limit)
             return tuple([evolve(chunk, grant=grant) for chunk in chunks])
 
         def opened(file: m.OpenedFile) -> m.OpenedFile:
@@ -111,9 +113,9 @@ class SessionGrants:
             return m.OpenedFile(file.info, *granted((file.chunk,), file.info.file_id))
 
         def listed_extent(extent: m.Extent, limit: GrantedRange | None) -> m.Extent:
-            if extent.chunk is None:
-                return extent
-            return evolve(extent, chunk=granted((extent.chunk,), extent.content.file_id, limit)[0])
+            if extent.chunk is not None:
+                return evolve(extent, chunk=granted((extent.chunk,), extent.content.file_id, limit)[0])
+            return extent if limit is None else evolve(extent, grant=sign(extent.content.file_id, limit))
 
         def located_extent(located: m.LocatedExtent, limit: GrantedRange | None) -> m.LocatedExtent:
             return evolve(located, chunks=granted(located.chunks, located.extent.content.file_id, limit))

@@ -16,10 +16,11 @@ from dfs.protocol.levels import (
     LEVEL_6,
     LEVEL_7,
     LEVEL_10,
+    LEVEL_11,
     RUN_LEVEL,
     SLOW_DISK_LEVEL,
 )
-from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, MessageText
+from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, MAX_MORE_GRANTS, MessageText
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
@@ -36,6 +37,7 @@ from dfs.protocol.values import (
     NodeNumber,
     Position,
     Readable,
+    ReadGrant,
     Sha256,
     Target,
     Targets,
@@ -417,7 +419,8 @@ class GetChunk:
     """Read ``length`` bytes of a chunk from ``offset``.  The stream covers whole 64 KiB pieces around them.
 
     :ivar from_disk: the read is a proof, so it must not come from the server's cache.
-    :ivar is_blinded: the read is for decoding, and expects that what a partial grant hides is blinded.
+    :ivar is_blinded: the reader expects that what its partial grants hide is blinded.
+    :ivar more_grants: partial grants that open further ranges of the chunk.
     """
 
     file_id: FileId
@@ -428,6 +431,7 @@ class GetChunk:
     grant: Readable = None
     from_disk: Annotated[bool, Since(LEVEL_7)] = False
     is_blinded: Annotated[bool, Since(LEVEL_10)] = False
+    more_grants: Annotated[tuple[ReadGrant, ...], AtMost(MAX_MORE_GRANTS), Since(LEVEL_11)] = ()
 
 
 @record

@@ -40,6 +40,7 @@ from dfs.protocol.values import (
     PartKey,
     Properties,
     Readable,
+    ReadGrant,
     Replaces,
     Sha256,
     Spec,
@@ -478,6 +479,8 @@ class ListExtents:
 class Extent:
     """A piece of a composed file: its ``length`` bytes from ``start`` on are those of ``content`` from ``offset``
     on.  Content of one small chunk comes with that ``chunk``, so that many such pieces need no lookups of their own.
+
+    :ivar grant: the partial grant for this piece, if its reader needs one and it comes without a ``chunk``.
     """
 
     start: U64
@@ -485,6 +488,7 @@ class Extent:
     offset: U64
     content: FileInfo
     chunk: Annotated[ChunkInfo | None, Since(LEVEL_10)] = None
+    grant: Annotated[ReadGrant | None, Since(LEVEL_11)] = None
 
     @property
     def is_hole(self) -> bool:

@@ -257,7 +257,7 @@ class KeyRing:
         text = _READ.pack(session, file_id, expires_ms) + grant.mac[:RANGE_LENGTH]
         macs = (_mac(key, text) for key in self.derive(_READS).values())
         signed = next((mac for mac in macs if same_mac(grant.mac[RANGE_LENGTH:], mac[:_HALF_MAC])), None)
-        if signed is None:
+        if signed is None or not grant.expires_ms & PARTIAL:  # without the bit, it would pass for a whole grant
             raise Forbidden("the partial grant was not signed by this cluster, or is for another file or session")
         if now_ms >= expires_ms:
             raise Forbidden("the partial grant has expired", hint="ask the metadata servers for a new one")

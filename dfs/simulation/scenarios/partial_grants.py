@@ -1,8 +1,9 @@
 """A read grant opens only bytes that its holder may read by some name (S43, doc/adr/partial-grants.md)."""
 
-from collections.abc import AsyncIterator
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
-from itertools import combinations
+from itertools import combinations, pairwise
 
 from attrs import evolve
 
@@ -11,14 +12,14 @@ from dfs.client.destination import MemoryDestination
 from dfs.client.download.replicas import ChunkRange, open_replica
 from dfs.client.download.shards import shard_of
 from dfs.client.parts.edits import Edit, Shared
-from dfs.client.small.transfer import get_small
 from dfs.codec import erasure
 from dfs.metaserver.access.session_grants import READ_VALID_MS
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, Forbidden, PermissionDenied
+from dfs.protocol.limits import MAX_MORE_BATCH_GRANTS
 from dfs.protocol.redundancy import position_of
-from dfs.protocol.security.partial_grants import window_of
-from dfs.protocol.values import Properties
+from dfs.protocol.security.partial_grants import NO_END, PARTIAL, RANGE_LENGTH, GrantedRange, range_of, window_of
+from dfs.protocol.values import FileId, Properties, ReadGrant
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
@@ -26,6 +27,7 @@ CHUNK = 256 << 10
 SECRET = b"<secret>"
 PAGE = 4096
 WHOLE_LIST = 1000
+GAP = 8 * len(SECRET)
 
 
 async def _store_with_secrets(env: Environment, name: str, size: int, *places: int) -> bytearray:
@@ -51,6 +53,25 @@ async def _blank_and_truncate(env: Environment, name: str, size: int, start: int
     return bytes(content[:new_size])
 
 
+async def _sieve(env: Environment, name: str, size: int, count: int) -> bytes:
+    """Store a file that shows one content in ``count`` pieces, with secrets between them.  The second piece comes last,
+    so it lies in a gap of the others.  Returns what the file has.
+    """
+    content = bytearray(env.content(size))
+    edges = [at * size // count for at in range(count + 1)]
+    pieces = [(start + GAP if start else 0, end) for start, end in pairwise(edges)]
+    for start in edges[1:-1]:
+        content[start : start + GAP] = SECRET * (GAP // len(SECRET))
+    pieces.append(pieces.pop(1))
+
+    files = env.client.files
+    await files.upload(bytes(content), "private/sieve", chunk_size=CHUNK)
+    sources = [m.Source("private/sieve", offset=start, length=end - start) for start, end in pieces]
+    await files.multipart.compose(sources, name, 0, None)
+    await files.delete("private/sieve")
+    return b"".join(content[start:end] for start, end in pieces)
+
+
 async def _share(env: Environment, scheme: str | None) -> Client:
     """Put files that hide secrets into the bucket ``shared``, in every way.  Returns the client of its reader."""
     owner = await env.client.enter()
@@ -71,6 +92,9 @@ async def _share(env: Environment, scheme: str | None) -> Client:
     stored["shared/excerpt"] = bytes(content[PAGE:-PAGE])
     await owner.delete("private/excerpt")
     await owner.delete("private/whole")
+
+    stored["shared/long sieve"] = await _sieve(env, "shared/long sieve", CHUNK + 100_001, 5)
+    stored["shared/small sieve"] = await _sieve(env, "shared/small sieve", 5000, MAX_MORE_BATCH_GRANTS + 3)
     await env.sleep(30)  # the former versions end
 
     admin = env.cluster.login
@@ -99,6 +123,8 @@ async def _granted(reader: Client, name: str) -> AsyncIterator[tuple[m.FileInfo,
                 page = await ask(m.ListChunks(extent.content.file_id, 0, WHOLE_LIST, shown_by), m.ChunkPage)
                 for chunk in page.chunks:
                     yield extent.content, chunk
+                    if extent.grant is not None:
+                        yield extent.content, evolve(chunk, grant=extent.grant)
 
 
 async def _sent(reader: Client, wanted: ChunkRange) -> bytes:
@@ -113,36 +139,76 @@ async def _sent(reader: Client, wanted: ChunkRange) -> bytes:
     return bytes(destination.data)
 
 
-async def _reachable(reader: Client, content: m.FileInfo, chunk: m.ChunkInfo) -> AsyncIterator[bytes]:
-    """The bytes that each kind of read gives of a chunk, and those that its shards decode to."""
+async def _reachable(
+    reader: Client, content: m.FileInfo, chunk: m.ChunkInfo, more: tuple[ReadGrant, ...] = ()
+) -> AsyncIterator[bytes]:
+    """The bytes that each kind of read gives of a chunk, and those that its shards decode to.
+
+    :param more: the grants that each read has beside the chunk's own.
+    """
     stripe = chunk.stripe
     replicas = [shard_of(chunk, stripe, at) for at in range(stripe.scheme.pieces)] if stripe else [chunk]
-    window = window_of(chunk.grant, chunk.index)
+    windows = [window_of(grant, chunk.index) for grant in (chunk.grant, *more)]
     blinded = []
     for replica in replicas:
-        whole = ChunkRange(content.name, content.file_id, replica, 0, replica.length)
+        first = position_of(replica.index) * replica.length
+        whole = ChunkRange(content.name, content.file_id, replica, 0, replica.length, more_grants=more)
         plain = await _sent(reader, whole)
-        is_open = window.covers(position_of(replica.index) * replica.length, replica.length)
+        is_open = any(window.covers(first, replica.length) for window in windows)
         check(is_open or not any(plain), "a read that expects no blinded bytes got some")
         yield plain
         blinded.append(await _sent(reader, evolve(whole, is_blinded=True)))
-        for edge in window.start, window.end - 1:  # one byte brings its whole piece
-            if 0 <= (offset := edge - position_of(replica.index) * replica.length) < replica.length:
-                yield await _sent(reader, evolve(whole, offset=offset, length=1))
+        for edge in windows[-1].start, windows[-1].end - 1:  # one byte brings its whole piece
+            if 0 <= edge - first < replica.length:
+                yield await _sent(reader, evolve(whole, offset=edge - first, length=1))
+        with suppress(Forbidden):
+            yield await reader._requests.get(content, replica, more[:MAX_MORE_BATCH_GRANTS])
 
     yield b"".join(blinded)
     if stripe:
         for positions in combinations(range(len(blinded)), stripe.scheme.data):
             yield b"".join(erasure.decode({at: blinded[at] for at in positions}))
-    elif content.count == 1:
-        yield await get_small(reader._requests, content, chunk) or b""
+
+
+def _with_more_grants(
+    chunks: list[m.ChunkInfo], foreign: Iterable[ReadGrant]
+) -> list[tuple[m.ChunkInfo, tuple[ReadGrant, ...]]]:
+    """The ways to add further grants to a read of one chunk: all that open some of it, and ones that must not count.
+
+    :param chunks: the same chunk with each of its grants.
+    :param foreign: grants for other contents.
+    """
+    cut = [each for each in chunks if range_of(each.grant) and any(window_of(each.grant, each.index))]
+    grants = [each.grant for each in cut if each.grant is not None]
+    if not grants:
+        return []
+    unmarked = evolve(grants[0], expires_ms=grants[0].expires_ms & ~PARTIAL)
+    widened = evolve(grants[0], mac=GrantedRange(0, NO_END, CHUNK).encode() + grants[0].mac[RANGE_LENGTH:])
+    return [(cut[0], more) for more in (tuple(grants[1:]), (unmarked,), (widened,), *((each,) for each in foreign))]
 
 
 async def _check_hidden(env: Environment, reader: Client) -> None:
+    """No read gives a secret: with any one grant, with all for its chunk, or with a false one beside a true one."""
+    contents: dict[FileId, m.FileInfo] = {}
+    granted: dict[tuple[FileId, int], dict[GrantedRange | None, m.ChunkInfo]] = defaultdict(dict)
     for name in env.stored:
         async for content, chunk in _granted(reader, name):
-            async for found in _reachable(reader, content, chunk):
-                check(SECRET not in found, f"the reader of {name!r} got hidden bytes of chunk {chunk.index}")
+            contents[content.file_id] = content
+            granted[content.file_id, chunk.index][range_of(chunk.grant)] = chunk
+
+    for (file_id, index), chunks in granted.items():
+        others = [each for (other, _), found in granted.items() if other != file_id for each in found.values()]
+        # The widest partial grant of another content, and a whole one.
+        foreign = [max(others, key=_opened_length), next(each for each in others if range_of(each.grant) is None)]
+        together = _with_more_grants(list(chunks.values()), [each.grant for each in foreign if each.grant])
+        for chunk, more in [*((chunk, ()) for chunk in chunks.values()), *together]:
+            async for found in _reachable(reader, contents[file_id], chunk, more):
+                check(SECRET not in found, f"the reader got hidden bytes of chunk {index} of content {file_id}")
+
+
+def _opened_length(chunk: m.ChunkInfo) -> int:
+    granted = range_of(chunk.grant)
+    return 0 if granted is None else granted.end - granted.start
 
 
 async def _check_readable(env: Environment, reader: Client) -> None:

@@ -8,4 +8,5 @@ operations       what each front end does with it, and how its cost may grow
 costs            counts rows, requests and memory, and compares two costs
 test_proportion  a test for each shape
 test_edits       the same for edits: in a larger file, and for each changed byte
+test_reading     reading an edited file, beside a fresh one
 """

@@ -24,7 +24,7 @@ class NoThreads:
 class PadTests(SynchronousTestCase):
     def pad(self, index, generation, offset):
         request = GetChunk(1, index, generation, offset, PIECE, is_blinded=True)
-        source = Blinding(Window(0, 1), bytes(16), NoThreads()).source(request, Zeros(), 2 * PIECE)
+        source = Blinding([Window(0, 1)], bytes(16), NoThreads()).source(request, Zeros(), 2 * PIECE)
         (block,) = self.successResultOf(Deferred.fromCoroutine(source.read(offset, PIECE)))
         return b"".join(block.pieces)
 

@@ -56,7 +56,7 @@ class ReaderTests(StoreCase):
     def setUp(self) -> None:
         super().setUp()
         self.put(content=CONTENT)
-        self.gets = Gets(self.clock, self.store)
+        self.gets = Gets(self.clock, self.runtime.threads, self.store)
 
     def open(self, host: str = "10.0.0.1") -> SlowStream:
         """A read in progress."""
@@ -123,7 +123,7 @@ class ReaderTests(StoreCase):
         self.patch(get, "cut_blocks", break_down)
         stream: Any = SlowStream()
         many = m.GetChunks((m.WantedChunk(SMALL.file_id, SMALL.index, SMALL.generation),))
-        self.successResultOf(Deferred.fromCoroutine(self.gets.open_many(many, stream, "10.0.0.1")))
+        self.successResultOf(Deferred.fromCoroutine(self.gets.open_many(many, stream, "10.0.0.1", [None])))
         self.clock.advance(0)
         self.assertIsInstance(stream.error, InternalError)
         self.assertIsInstance(self.open().error, InternalError)
