@@ -2,7 +2,6 @@
 once, make no copy of what it holds, and report no problem.
 """
 
-from dfs.disk.watermarks import watermarks_of
 from dfs.serve.launching import EXIT_TIMEOUT
 from dfs.simulation.serve.events import sound_health
 from dfs.simulation.serve.launcher import DEAD_AFTER, MACHINE_WAIT
@@ -45,9 +44,7 @@ async def _can_do_without_a_machine(owner: Owner) -> bool:
     health = await sound_health(owner)
     if health is None or health.survives is None or health.healing is None or health.healing.chunks:
         return False
-    has_full_drive = any(drive.files.volume.foreign for _, _, drive in owner.drives()) or any(
-        drive.files.free < watermarks_of(drive.capacity).uploads for drive in owner.data_drives()
-    )
+    has_full_drive = any(drive.files.volume.foreign for _, _, drive in owner.drives())
     is_steady = all(disk.is_working for disk in health.layout.disks) and not has_full_drive
     return is_steady and owner.ledger.is_whole and health.survives.without_pause.machines > 0
 
