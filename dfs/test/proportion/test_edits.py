@@ -86,6 +86,13 @@ class EditTests(GatewayCase):
         self.scatter(file, 3)
         self.assertEqual(queries.head(self.store).index - before, 1)
 
+    def test_reading(self):
+        """A used file is read in a few requests for each MiB, and not in one for each piece."""
+        file = self.used_file(4 * MIB)
+        remote = self.cluster.run(self.fs.open(file.info.name))
+        cost = Meter(self).measure(lambda: self.assertTrue(self.cluster.run(remote.read()) == file.content), False)
+        self.assertLessEqual(cost.requests, 4 * 4)
+
     def test_hole(self):
         """A hole of a TiB stores nothing but its recipe, and is read and passed over without a chunk server."""
         size = 1 << 40
