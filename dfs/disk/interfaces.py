@@ -221,6 +221,28 @@ class ISharedMemory(Interface):
         """
 
 
+class ISharedCounter(Interface):
+    """A value that shows other processes that something has changed."""
+
+    address = Attribute("A str by which they find it.")
+
+    def move() -> None:
+        """Give it a value that it never had.  Any thread may call this, also after :meth:`close`."""
+
+    def close() -> None:
+        """End it."""
+
+
+class ICounterReader(Interface):
+    """Another process's :class:`ISharedCounter`."""
+
+    def read() -> bytes | None:
+        """Its present value.  None once it was closed, or its process has ended."""
+
+    def close() -> None:
+        """Stop reading it."""
+
+
 class IMachine(Interface):
     """The resources that processes on one machine share for short-circuit I/O (doc/adr/short-circuit.md).  Only some
     disks can be adapted to this interface.  No call waits for a disk, so all may be made on the reactor thread.
@@ -231,6 +253,12 @@ class IMachine(Interface):
 
     def map_memory(address: str) -> memoryview:
         """Map another process's shared memory, read-only.  The address may come from anybody.  Raises DiskError."""
+
+    def share_counter() -> ISharedCounter:
+        """Create a counter that the processes of all users can read.  Raises DiskError."""
+
+    def open_counter(address: str) -> ICounterReader:
+        """Open another process's counter.  The address may come from anybody.  Raises DiskError."""
 
     def disk_of(server: str) -> IDisk:
         """The disk through which the files of this local chunk server can be opened."""

@@ -63,6 +63,19 @@ def sealed_with(sealed: bytes) -> bytes:
     return sealed[len(HEAD) : len(HEAD) + ID]
 
 
+def _joined(groups: list[str]) -> list[str]:
+    """Join the groups of digits of keys that were typed from paper.  No group reaches into the next key, so a missing
+    digit is noticed.
+    """
+    keys: list[str] = []
+    for group in groups:
+        if keys and len(keys[-1]) < 2 * KEY:
+            keys[-1] += group
+        else:
+            keys.append(group)
+    return keys
+
+
 def _cipher(key: bytes, head: bytes, purpose: bytes) -> GcmMode:
     """The cipher for one secret, which also authenticates its head and its purpose."""
     cipher = AES.new(hmac.digest(key, b"dfs seal" + head[-SALT:], "sha256"), AES.MODE_GCM, nonce=NONCE)
@@ -91,12 +104,13 @@ class DiskKeys:
         except DiskError as error:
             raise WrongKey(f"the disk key file {path} cannot be read: {error.reason}") from error
         try:
-            lines = without_notes(text_of(content, has_notes=True)).split()
+            groups = without_notes(text_of(content, has_notes=True)).replace("-", " ").split()
         except NotText as error:
             raise WrongKey(f"{path} is not a disk key file: {error}") from None
+        lines = _joined(groups)
         are_keys = all(re.fullmatch("[0-9a-fA-F]{64}", line) for line in lines)
         if not are_keys or not 1 <= len(lines) <= MAX_KEYS or len(content) > MAX_FILE:
-            raise WrongKey(f"{path} is not a disk key file: it needs 1 to {MAX_KEYS} lines of 64 hexadecimal digits")
+            raise WrongKey(f"{path} is not a disk key file: it needs 1 to {MAX_KEYS} keys of 64 hexadecimal digits")
         return cls(path, tuple(bytes.fromhex(line) for line in lines))
 
     def text(self) -> bytes:

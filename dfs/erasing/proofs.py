@@ -161,6 +161,19 @@ class DiskKey:
     served: Lineage
 
 
+@frozen
+class BackupFiles:
+    """The facts that decide whether a pruning may delete snapshots or packs of a backup.  The trees of all snapshots
+    that stay have been read under the exclusive lock.
+
+    :ivar lacking_count: the blobs that those snapshots name, and that were not found.
+    :ivar sole_count: the blobs that they name, and that lie in no other packs than those to be deleted.
+    """
+
+    lacking_count: int
+    sole_count: int
+
+
 Proof = (
     OrderedPiece
     | DuplicatePiece
@@ -170,4 +183,5 @@ Proof = (
     | MemberFolder
     | DiscardedFolder
     | DiskKey
+    | BackupFiles
 )

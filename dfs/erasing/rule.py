@@ -7,6 +7,7 @@ Each branch has a verdict of its own, so that the simulator can count which ones
 import enum
 
 from dfs.erasing.proofs import (
+    BackupFiles,
     Cause,
     DiscardedFolder,
     DiskKey,
@@ -36,6 +37,7 @@ class Verdict(enum.Enum):
     MEMBER_UNUSED = "the member has never received an entry"
     DISCARD_BY_OWNER = "the owner has asked for it, and no choice between two states depends on it"
     KEY_OF_REMOVED_DISK = "the disk was removed, and holds nothing that the cluster lacks"
+    BACKUP_UNUSED = "the snapshots that stay are whole without it"
 
     PIECE_KEPT_IN_FORK = "the leader has an open fork"
     PIECE_KEPT_FOR_OTHER_BRANCH = "the folder knows of changes that the leader lacks"
@@ -56,6 +58,8 @@ class Verdict(enum.Enum):
     KEY_KEPT_NOT_REMOVED = "the cluster has not refused the disk as removed"
     KEY_KEPT_UNREADABLE = "a member's folder on the disk cannot be read"
     KEY_KEPT_WITH_CHANGES = "a member's folder on the disk has changes that the served state lacks"
+    BACKUP_KEPT_DAMAGED = "a snapshot that stays is damaged"
+    BACKUP_KEPT_IN_USE = "a snapshot that stays needs it"
 
     @property
     def is_allowed(self) -> bool:
@@ -79,6 +83,7 @@ _ALLOWED = (
     Verdict.MEMBER_UNUSED,
     Verdict.DISCARD_BY_OWNER,
     Verdict.KEY_OF_REMOVED_DISK,
+    Verdict.BACKUP_UNUSED,
 )
 
 
@@ -101,6 +106,8 @@ def decide(proof: Proof) -> Verdict:
             return _decide_discarded_folder(proof)
         case DiskKey():
             return _decide_disk_key(proof)
+        case BackupFiles():
+            return _decide_backup_files(proof)
 
 
 def _decide_ordered_piece(proof: OrderedPiece) -> Verdict:
@@ -180,6 +187,12 @@ def _decide_disk_key(proof: DiskKey) -> Verdict:
         if not supersedes(proof.served, logged):
             return Verdict.KEY_KEPT_WITH_CHANGES
     return Verdict.KEY_OF_REMOVED_DISK
+
+
+def _decide_backup_files(proof: BackupFiles) -> Verdict:
+    if proof.lacking_count:
+        return Verdict.BACKUP_KEPT_DAMAGED
+    return Verdict.BACKUP_KEPT_IN_USE if proof.sole_count else Verdict.BACKUP_UNUSED
 
 
 def _lacks(served: Lineage, other: Lineage) -> bool:

@@ -19,7 +19,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.disk.errors import DiskError
-from dfs.disk.interfaces import IDisk, IDiskLock
+from dfs.disk.interfaces import IDisk, IDiskLock, IMachine
 from dfs.disk.probe import Condition, DiskState
 from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.kv.warming import Warmer
@@ -163,7 +163,9 @@ class MetaServer(Service):
             BackupLog(machine, self._disk_space) if config.is_backed_up else None,
         )
         services = self._services(machine, raft)
-        self._service = service = MetaService(services, self._transport, raft, self._audit, self.rings)
+        service = MetaService(services, self._transport, raft, self._audit, self.rings, IMachine(self._disk, None))
+        service.counter.join(config.node)
+        self._service = service
         self._identities.read(await executor.run(lambda: members(machine.store)))
         raft.watch_leadership(self)
         await raft.start()
@@ -330,6 +332,7 @@ class MetaServer(Service):
             self._service.status.stop()
             self._service.services.clock.stop()
             self._service.keys.exchange.stop()
+            self._service.counter.leave(self.config.node)
         self._end_leadership()
 
         if self._raft is not None:
@@ -362,6 +365,8 @@ class MetaServer(Service):
 
     def leadership_changed(self, leads: bool, term: int) -> None:
         self._end_leadership()
+        if self._service is not None:
+            self._service.counter.move()
         if leads and self._service is not None and not self.stopped:
             self._leadership = Leadership(self._service.services, term)
             self._service.leader = self._leadership.leader

@@ -28,6 +28,7 @@ from dfs.codec.fields import U8
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.values import (
+    CHUNK_SIZE,
     MAX_NAME,
     MAX_REPLICATION,
     MIN_CHUNK_SIZE,
@@ -368,9 +369,42 @@ def current_capacity(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]
     machines: dict[str, list[int]] = {}
     for machine, device, free in disks:
         machines.setdefault(machine, []).append(free // sharing[machine, device])
-    if len(disks) < scheme.pieces:
-        scheme = Scheme.copies(max(1, min(scheme.written_copies, len(disks))))
+    scheme = scheme_on(scheme, len(disks))
     return capacity_for(scheme, list(machines.values()), scheme.pieces)
+
+
+def scheme_on(scheme: Scheme, disks: int) -> Scheme:
+    """The scheme that new files get with so many disks: ``scheme`` itself, or copies if the disks are too few for
+    it."""
+    return scheme if disks >= scheme.pieces else Scheme.copies(max(1, min(scheme.written_copies, disks)))
+
+
+def capacity_until_full(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]], quorum: int) -> tuple[int, int]:
+    """Estimate the bytes that fit until uploads are refused, and how many of them would survive the loss of a machine.
+
+    The disks fill in stages.  After each, too few have space for its scheme, and the next has fewer copies.
+
+    :param disks: as for :func:`current_capacity`.
+    """
+    sharing = Counter((machine, device) for machine, device, _ in disks)
+    free = [(machine, length // sharing[machine, device]) for machine, device, length in disks if length]
+    in_all = safe = 0
+    for _ in range(scheme.pieces):
+        if not free or len(free) < min(quorum, len(disks)):
+            break
+
+        scheme = scheme_on(scheme, len(free))
+        machines: dict[str, list[int]] = {}
+        for machine, length in free:
+            machines.setdefault(machine, []).append(length)
+        stage = capacity_for(scheme, list(machines.values()), scheme.pieces)
+        if safe == in_all:
+            safe += capacity_for(scheme, list(machines.values()), scheme.parity)
+        in_all += stage
+
+        taken = int(stage / PACKING_EFFICIENCY / scheme.data)  # of a disk that has a piece of every chunk
+        free = [(machine, length - taken) for machine, length in free if length - taken >= CHUNK_SIZE]
+    return in_all, safe
 
 
 def does_not_fit(scheme: Scheme, excess: int) -> BadRequest:

@@ -83,6 +83,8 @@ class Properties:
 
     def changed(self, values: Mapping[str, str | None]) -> Properties:
         """A copy with these own keys set, or removed where the value is None."""
+        if not self.own and all(value is None for value in values.values()):
+            return self
         merged = {**{each.key: each.value for each in self.own}, **values}
         return evolve(self, own=tuple(OwnProperty(key, value) for key, value in merged.items() if value is not None))
 
@@ -241,6 +243,7 @@ Spec = Annotated[FileSpec | None, Since(LEVEL_5)]
 LINK = "dfs.link"  # the file is a symbolic link to this target
 SPECIAL = "dfs.special"  # "type:device" of a pipe, socket or device, the type as in st_mode
 XATTRS = "dfs.xattrs"  # the extended attributes, as dfs.mount.xattrs packs them
+EXACT_TIME = "dfs.mtime"  # the time in ns since 1970, if ``modified_ns`` cannot hold it
 ETAG = "dfs.etag"  # the MD5 in hex; of a multipart upload the MD5 of the parts' MD5s, "-" and their count
 CHECKSUM = "dfs.checksum"  # another checksum that the writer computed
 TAG = "dfs.s3.tag."  # the keys of S3 tags begin so
@@ -265,6 +268,30 @@ def for_other_bytes(properties: Properties) -> Properties:
     """
     outdated = (LINK, SPECIAL, ETAG, CHECKSUM, *S3_DIGESTS, *([S3_TIME] if properties.get(ETAG) else []))
     return properties.changed(dict.fromkeys(outdated))
+
+
+def _nearest_time(time_ns: int) -> int:
+    """The nearest value of ``Properties.modified_ns``.  There 1 stands for the time 0, which would mean "unknown"."""
+    return min(max(1, time_ns), (1 << 63) - 1)
+
+
+def with_time(properties: Properties, time_ns: int) -> Properties:
+    """A copy of ``properties`` with this modification time.  One before 1970 or after 2262 takes an own key."""
+    nearest = _nearest_time(time_ns)
+    exact = None if time_ns in (0, nearest) else str(time_ns)
+    if exact is not None or properties.get(EXACT_TIME):
+        properties = properties.changed({EXACT_TIME: exact})
+    return evolve(properties, modified_ns=nearest)
+
+
+def time_of(properties: Properties) -> int:
+    """Like ``modified_ns``, but also before 1970 and after 2262.  EXACT_TIME counts only while it fits ``modified_ns``,
+    because a writer that does not know the key passes it on.
+    """
+    exact = properties.get(EXACT_TIME)
+    if exact and re.fullmatch("-?[1-9][0-9]{0,26}", exact) and _nearest_time(int(exact)) == properties.modified_ns:
+        return int(exact)
+    return properties.modified_ns
 
 
 def without_tags(properties: Properties | None) -> Properties:

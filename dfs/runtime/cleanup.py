@@ -5,7 +5,7 @@ runs their ``finally`` blocks.  One that fires or cancels a Deferred would resum
 which may be closed already.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 
 class Afterwards:
@@ -20,3 +20,17 @@ class Afterwards:
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not GeneratorExit:
             self._cleanup()
+
+
+class AsyncAfterwards:
+    """The same for a ``cleanup`` that must be awaited."""
+
+    def __init__(self, cleanup: Callable[[], Awaitable[object]]) -> None:
+        self._cleanup = cleanup
+
+    async def __aenter__(self) -> None:
+        pass
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is not GeneratorExit:
+            await self._cleanup()

@@ -28,6 +28,18 @@ async def gather[T](reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], 
         raise
 
 
+async def next_or[T, D](items: AsyncIterator[T], default: D) -> T | D:
+    """The next item, or ``default`` at the end.
+
+    ``anext(items, default)`` cannot be used with Twisted, which sends each Deferred's result into the coroutine.
+    CPython takes a tuple that is sent through it for a list of arguments, and raises TypeError.
+    """
+    try:
+        return await anext(items)
+    except StopAsyncIteration:
+        return default
+
+
 async def for_each[T](
     reactor: Any, items: AsyncIterator[T], work: Callable[[T], Awaitable[None]], at_once: int
 ) -> None:
@@ -35,7 +47,7 @@ async def for_each[T](
     feeding = Lock()
 
     async def take() -> T | None:
-        return await anext(items, None)
+        return await next_or(items, None)
 
     async def worker() -> None:
         while (item := await locked(feeding, take)) is not None:

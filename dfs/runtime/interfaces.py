@@ -80,6 +80,8 @@ class Runtime:
         :class:`dfs.raft.quiescence.LocalMember`.
     :ivar chunk_servers: those that run in this process, by cluster id and name, each as a
         :class:`dfs.protocol.interfaces.IShortCircuit`.
+    :ivar change_counters: by cluster id, the :class:`dfs.metaserver.cluster.change_counter.ChangeCounter` of the
+        members that run in this process.
     """
 
     reactor: Any
@@ -96,4 +98,5 @@ class Runtime:
     budget: Budget = Factory(lambda: Budget(CODING_MEMORY))
     neighbours: LocalServers = Factory(dict)
     chunk_servers: dict[tuple[bytes, str], Any] = Factory(dict)
+    change_counters: dict[bytes, Any] = Factory(dict)
     own_hosts: dict[str, str] = Factory(dict)

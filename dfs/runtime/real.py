@@ -28,6 +28,7 @@ ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encr
 _MEMORY = usable_memory()
 _BUDGET = Budget(min(CODING_MEMORY, _MEMORY // 8))
 _LOCAL_SERVERS: LocalServers = {}
+_CHANGE_COUNTERS: dict[bytes, Any] = {}
 _CHUNK_SERVERS: dict[tuple[bytes, str], Any] = {}
 
 
@@ -53,6 +54,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         budget=_BUDGET,
         neighbours=_LOCAL_SERVERS,
         chunk_servers=_CHUNK_SERVERS,
+        change_counters=_CHANGE_COUNTERS,
         own_hosts=own_hosts.find(),
     )
 

@@ -95,6 +95,13 @@ def format_duration(seconds: float) -> str:
     raise AssertionError("a minute or more is in the table")
 
 
+def duration_word(milliseconds: int) -> str:
+    """Write a duration exactly, as a flag takes it: ``90s``, ``36h`` or ``7d``."""
+    seconds = Fraction(milliseconds, 1000)
+    unit = next(each for each in ("d", "h", "min", "s", "ms") if not seconds % DURATIONS[each])
+    return f"{seconds // DURATIONS[unit]}{unit}"
+
+
 def format_sync_time(seconds: float) -> str:
     """Format the time of a disk's sync, as in "0.3 ms", "12 ms" or "2.1 s"."""
     if seconds >= 0.9995:

@@ -204,6 +204,11 @@ class StoreDisk:
         if self.condition.reason:
             raise DiskFailed(f"{self.node} takes no more writes: its disk failed ({self.failure})", nodes=(self.node,))
 
+    def check_syncs(self) -> None:
+        """Raises DiskFailed if a sync has failed.  Unlike what a probe finds, that lasts until the next start."""
+        if self._failed_sync:
+            self.check_writable()
+
     # ---- free space -----------------------------------------------------------------------------
 
     async def space(self) -> Space:

@@ -31,6 +31,10 @@ from dfs.runtime.locks import Semaphore
 
 MAX_SYNCS = 4  # at once.  The other threads stay free for reads
 
+MIN_SYNCFS_FILES = 9
+"""Healed files from which a group uses syncfs.  That also writes the file system's metadata in place, and commits the
+journal once more, which costs a spinning disk as long as writing 15 MiB."""
+
 type Errors = dict[NewFile, DiskError]
 
 
@@ -56,7 +60,7 @@ class Publisher:
         """
         disk = self._disk
         # syncfs also waits for what other programs have written, which no client should have to.
-        may_share = self._is_durable and ISharedSync.providedBy(disk.files)
+        may_share = self._is_durable and len(group) >= MIN_SYNCFS_FILES and ISharedSync.providedBy(disk.files)
         shared = ISharedSync(disk.files) if may_share and not any(each.writer.is_upload for each in group) else None
 
         disk.check_writable()

@@ -88,6 +88,7 @@ class CallerTests(SynchronousTestCase):
         found = Counter(name for name, nodes in self.sources.items() for node in nodes if is_deletion(node))
         self.assertEqual(dict(found), {name: count for name, (count, _) in OTHER_DELETIONS.items()})
 
+    @slow
     def test_records(self) -> None:
         """S85: a record of a segment is marked as removed in one module, whose method for that takes a permit."""
         readers = {"chunkserver/files/segment_format.py", "chunkserver/files/segment_scan.py"}

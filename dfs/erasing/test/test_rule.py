@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.erasing import gate, proofs
 from dfs.erasing.proofs import (
+    BackupFiles,
     Cause,
     Copy,
     DiscardedFolder,
@@ -118,6 +119,11 @@ def disk_keys() -> Iterator[Case]:
         yield DiskKey(has_chunks, is_refused, lineages, LINEAGES[served]), is_allowed
 
 
+def backup_files() -> Iterator[Case]:
+    for lacking, sole in product(range(3), repeat=2):
+        yield BackupFiles(lacking, sole), lacking + sole == 0
+
+
 def each_fact(proof: Proof) -> Iterator[tuple[str, tuple[object, ...]]]:
     """Yield the name of each field, with the values of all the others."""
     names = [each.name for each in fields(type(proof))]
@@ -158,11 +164,23 @@ class RuleTests(SynchronousTestCase):
         """S85: a disk's key goes only if the disk was refused as removed, and no member's folder on it has more."""
         self.search(disk_keys(), "KEY_")
 
+    def test_backup_files(self) -> None:
+        """A file of a backup goes only if the snapshots that stay are whole, and stay so without it."""
+        self.search(backup_files(), "BACKUP_")
+
     def test_every_proof_can_refuse(self) -> None:
         """S85: the cases above have each kind of proof, and for each of its facts two that differ only in that fact.
         The gate permits one and refuses the other.  So a new proof or fact fails here until it has such cases.
         """
-        sources = (ordered_pieces, local_erasures, leader_steps, member_folders, discarded_folders, disk_keys)
+        sources = (
+            ordered_pieces,
+            local_erasures,
+            leader_steps,
+            member_folders,
+            discarded_folders,
+            disk_keys,
+            backup_files,
+        )
         untested = {(kind, each.name) for kind in get_args(Proof) for each in fields(kind)}
         seen: dict[object, tuple[Proof, bool]] = {}
         for proof, is_allowed in chain.from_iterable(source() for source in sources):

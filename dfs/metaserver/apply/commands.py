@@ -942,3 +942,12 @@ class ResealTarget:
     name: MirrorName
     former: SealedSecrets
     secrets: SealedSecrets
+
+
+@record
+class AddHolder:
+    """The AddHolder request, with the name of the user who has asked."""
+
+    operation: Operation
+    holder: U64
+    user: UserName

@@ -30,7 +30,7 @@ _BOOKKEEPING = (
     c.AdvanceTime, c.SetClock, c.NoteEvent, m.RecordSpace, c.SetTrashTime, c.ReplaceKey, c.ContinueRename, c.CountNames,
     c.CopyFiles, c.ScheduleNames, c.PostponeNames, c.KeepPlace, c.MarkFiles, c.UnmarkFiles, c.FollowFolder, c.SetCopies,
     m.SetPolicy, m.MoveMirror, m.FinishRound, m.KeepPosition, m.KeepFeed, m.SkipEvent, m.NoteMirror, c.AssignMirror,
-    c.ResealTarget, c.ResealNotifyTarget, m.CloseDraft, c.CountStored,
+    c.ResealTarget, c.ResealNotifyTarget, m.CloseDraft, c.CountStored, c.AddHolder, m.RemoveHolder,
 )  # fmt: skip
 
 HARMLESS = frozenset((*_STORING, *_GIVEN_UP_BY_THE_WRITER, *_HEALING, *_SERVERS, *_RECOVERY, *_BOOKKEEPING))

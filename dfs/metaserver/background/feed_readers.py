@@ -80,12 +80,22 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
     if mirror.doubted == RESTORED:
         refusal = waiting(name)
         return f"{refusal.message}; {refusal.hint}"
-    if held := mirror.report.held_deletes:
+    if (held := mirror.report.held_deletes) and found.details.is_repository:
+        word = shlex.quote(name)
+        return (
+            f"the backup {name} keeps an earlier state, because most of a bucket is gone or was rewritten, "
+            "as ransomware does, or because a file that cannot be read was deleted or replaced; "
+            "look at your files, and bring them back with `dfs undo`, or with `dfs mirror restore` and a time from "
+            f"`dfs mirror times {word}`. Only if you meant it, run `dfs mirror confirm {word} --count {held:d}`, "
+            "after which the former files expire"
+        )
+    if held:
         what = "a bucket" if mirror.is_whole else "its folder"
         return (
-            f"the mirror {name} holds deletes back, because most of {what} is gone, or because a file that cannot be "
-            "read was deleted or replaced; bring the files back with `dfs undo` or `dfs mirror restore`, "
-            f"or run `dfs mirror confirm {shlex.quote(name)} --count {held:d}` to delete them at the target too"
+            f"the mirror {name} holds deletes and overwrites back, because most of {what} is gone or was rewritten, "
+            "as ransomware does, or because a file that cannot be read was deleted or replaced; "
+            "look at your files, and bring them back with `dfs undo` or `dfs mirror restore`. Only if you meant it, "
+            f"run `dfs mirror confirm {shlex.quote(name)} --count {held:d}`, which gives up the former files"
         )
 
     # A disk may be away for long, so its mirror has a late alarm.  One that is there and fails gets an early one.

@@ -53,8 +53,10 @@ async def copy_files(leader: Leader) -> bool:
 
 
 async def continue_renames(leader: Leader) -> bool:
-    """Advance each running folder rename by a step, whether or not its client still waits."""
-    running = await leader.services.database.read_stale(folders.running_renames)
+    """Advance each running folder rename by a step, whether or not its client still waits.  A read-only copy finishes
+    only those for which readers wait.
+    """
+    running = await leader.services.database.read_stale(folders.running_renames, leader.services.config.is_read_only)
     for number in running:
         await leader.services.database.propose(ContinueRename(number), Done)
     return bool(running)

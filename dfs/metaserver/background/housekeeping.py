@@ -11,14 +11,17 @@ from dfs.metaserver.apply.commands import (
 )
 from dfs.metaserver.background.clock import set_clock
 from dfs.metaserver.leader import trash
+from dfs.metaserver.leader.closed_drafts import folder_of_draft
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import multipart, queries
 from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages import CloseDraft, Done, RecordSpace
 from dfs.protocol.messages.space import SPARED_MS
+from dfs.runtime.concurrency import gather
 
 MAX_EXPIRED = 100  # uploads in one round
 MAX_ENDED = 256  # deleted files whose waiting ends in one round
+MAX_CLOSED = 64  # drafts in one round
 JUST_WRITTEN_MS = 5_000
 IDLE_DRAFT_MS = 3_600_000  # after which a draft is closed
 
@@ -52,6 +55,21 @@ async def end_multiparts(leader: Leader) -> bool:
         if (await database.propose(EndMultipart(upload_id, since_ms), Changed)).count:
             leader.returning.expect(leader.services.seconds())
     return bool(due)
+
+
+async def record_closed_drafts(leader: Leader) -> bool:
+    """Close the drafts that still have their names a moment after their writers have closed them."""
+    services = leader.services
+
+    async def record(close: CloseDraft) -> None:
+        if await services.database.read_stale(folder_of_draft, close) is not None and leader.active:
+            await services.database.propose(close, Done)
+        leader.closed_drafts.done(close)
+
+    due = leader.closed_drafts.due(services.seconds())
+    if due:
+        await gather(services.runtime.reactor, map(record, due[:MAX_CLOSED]))
+    return len(due) > MAX_CLOSED
 
 
 async def close_idle_drafts(leader: Leader) -> bool:

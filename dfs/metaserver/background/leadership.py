@@ -68,7 +68,7 @@ class JobSpec:
     :ivar alarms: the kinds that the job raises.  They are cleared when the leadership ends.
     :ivar max_interval: seconds, up to which an idle leader may slow the job down.
     :ivar detects_failures: the job notices what no command or request reports, so an idle leader does not slow it down.
-    :ivar runs_read_only: the job only keeps the leader's own state up to date, so `dfs serve --read-only` runs it too.
+    :ivar runs_read_only: readers need the job, and it ends no file, so `dfs serve --read-only` runs it too.
     """
 
     interval: float
@@ -98,13 +98,14 @@ JOBS: dict[PeriodicJob, JobSpec] = {
     PeriodicJob.SPACE_SAMPLES: JobSpec(2.0, housekeeping.record_space),
     PeriodicJob.EXPIRED_UPLOADS: JobSpec(1.0, housekeeping.expire_uploads),
     PeriodicJob.MULTIPART_UPLOADS: JobSpec(5.0, housekeeping.end_multiparts),
+    PeriodicJob.CLOSED_DRAFTS: JobSpec(1.0, housekeeping.record_closed_drafts),
     PeriodicJob.IDLE_DRAFTS: JobSpec(60.0, housekeeping.close_idle_drafts),
     PeriodicJob.RESERVED_IDS: JobSpec(5.0, housekeeping.close_ranges),
     PeriodicJob.DELETED_FILES: JobSpec(1.0, housekeeping.purge_trash),
     PeriodicJob.USAGE: JobSpec(10.0, folders.count_names),
     PeriodicJob.STORED_BYTES: JobSpec(1.0, folders.count_stored),
     PeriodicJob.NAME_ROWS: JobSpec(10.0, folders.copy_files),
-    PeriodicJob.FOLDER_RENAMES: JobSpec(10.0, folders.continue_renames),
+    PeriodicJob.FOLDER_RENAMES: JobSpec(10.0, folders.continue_renames, runs_read_only=True),
     PeriodicJob.EXPIRED_FILES: JobSpec(10.0, expiry.expire_files),
     PeriodicJob.HISTORY: JobSpec(5.0, folders.maintain_history),
     PeriodicJob.FEED_READERS: JobSpec(5.0, feed_readers.round, alarms=feed_readers.ALARMS),

@@ -46,6 +46,8 @@ async def round(leader: Leader) -> bool:
     if overflowed or not was_current:
         await load(leader)
         leader.conversions.events_missed()
+    if overflowed:
+        leader.garbage.events_missed()
     for event in events:
         await _happened(leader, event)
     leader.followed = applied

@@ -93,6 +93,7 @@ class Timekeeper:
         self._peers = peers
         self._clock = ClusterClock(self._seconds())
         self.ticker = Ticker(reactor, INTERVAL, self._tick, "cluster time")
+        self._held_ms = 0
         self._synced_term = 0
         self._synced_at = 0.0
         self._asking: Deferred[None] | None = None
@@ -110,6 +111,10 @@ class Timekeeper:
         now = self._seconds()
         self._clock.applied(*self._machine.time, now)
         return self._clock.now_ms(now)
+
+    def running_ms(self) -> int:
+        """Like :meth:`now_ms`, but it goes on while this leader holds the time.  It must not be stored."""
+        return self.now_ms() + self._held_ms
 
     def unrecorded_ms(self) -> int:
         """How far the time in the tables lags behind cluster time."""
@@ -136,10 +141,12 @@ class Timekeeper:
         is_fresh = raft.term == self._synced_term and self._seconds() - self._synced_at < RESYNC_INTERVAL
         return not is_fresh and raft.leader not in (None, raft.node)
 
-    def _tick(self, _ticks: int) -> None:
+    def _tick(self, ticks: int) -> None:
         raft = self._raft()
         self.now_ms()
         is_held_here = raft.leader == raft.node and self.is_held()
+        if is_held_here:
+            self._held_ms += min(int(ticks * INTERVAL * 1000), MAX_STEP_MS)
         self._clock.tick(self._seconds(), runs=raft.leader is not None and not is_held_here)
         if self._should_ask(raft) and (self._asking is None or self._asking.called):
             self._asking = Deferred.fromCoroutine(self.follow())

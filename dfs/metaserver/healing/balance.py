@@ -1,15 +1,24 @@
 """The balancer: which nodes are too full, and which of their replicas are to move for rebalancing.  Pure.
 
-A node is *overfull* where it is filled by more than the threshold above the mean of all, *underfull* where below the
-mean.  Chunks of overfull nodes get a copy on an underfull one; then the surplus replica is removed from the fullest
-node.  The views change with each heartbeat, so a node stops being overfull by itself, and copies under way are never
-cancelled.
+A chunk of a *giving* node gets a copy on an emptier one; then the surplus replica is removed from the fullest node.
+The views change with each heartbeat, so a node stops giving by itself, and copies under way are never cancelled.  A
+node is *overfull* or *underfull* if its fill is more than the threshold above or below the mean of all.
 
-A new disk among many hardly lowers the mean, so no node may be overfull.  Then all nodes above the mean give to those
-that are more than the threshold below it.
+- An overfull node gives to all nodes below the mean.
+- A new disk among many hardly lowers the mean, so no node may be overfull.  So all nodes above the mean give to the
+  underfull ones.
+- Where each machine holds its part of every chunk, a new disk can fill only from the disks beside it, and those soon
+  fall below the mean.  So a node above the mean of its machine gives to the underfull nodes there, as long as they are
+  emptier by more than the threshold.
+
+A giver's bytes fall only when its surplus replicas are removed, which is long after the copies were planned.  So each
+scan of the givers has a *budget*: no node gives or takes more than its distance from the mean when the scan began.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
+
+from attrs import define
 
 from dfs.codec.record import record
 from dfs.metaserver.placement.policy import NodeView
@@ -24,6 +33,7 @@ class Load:
     number: int
     total: int
     bytes: int
+    machine: str = ""
 
 
 @record
@@ -49,38 +59,75 @@ def fills(loads: Iterable[Load]) -> list[Fill]:
     return found
 
 
+@define
+class Budget:
+    """How many bytes each node may still give and take."""
+
+    to_give: dict[int, int]
+    to_take: dict[int, int]
+
+
 class Balance:
     """
     Decides which replicas move to even out the nodes' fill.
 
     :param threshold: per mille of a node's space.
+    :ivar targets: for each giving node, those that it gives to.
     """
 
     def __init__(self, loads: Iterable[Load], threshold: int) -> None:
         loads = [load for load in loads if load.total > 0]
-        self.threshold = threshold
         self.fills = fills(loads)
+        self.budget = Budget({f.number: f.surplus for f in self.fills}, {f.number: f.lack for f in self.fills})
 
         # By how many per mille of its space each node is above the mean.
         totals = {load.number: load.total for load in loads}
-        apart = {fill.number: (fill.surplus - fill.lack) * 1000 // totals[fill.number] for fill in self.fills}
-        self.overfull = {number: distance for number, distance in apart.items() if distance > threshold}
-        self.underfull = frozenset(number for number, distance in apart.items() if distance < 0)
-        self.left_bytes = sum(fill.surplus for fill in self.fills if fill.number in self.overfull)
-        if self.overfull:
-            return
+        apart = self._apart = {f.number: 1000 * (f.surplus - f.lack) / totals[f.number] for f in self.fills}
+        overfull = frozenset(node for node, distance in apart.items() if distance > threshold)
+        underfull = frozenset(node for node, distance in apart.items() if distance < -threshold)
+        below_mean = frozenset(node for node, distance in apart.items() if distance < 0)
 
-        # A new disk hardly lowers the mean, so all nodes above the mean give to those far below it.
-        empty = [fill for fill in self.fills if -apart[fill.number] > threshold + 1]
-        if empty:
-            self.overfull = {fill.number: apart[fill.number] for fill in self.fills if fill.surplus}
-            self.underfull = frozenset(fill.number for fill in empty)
-            self.left_bytes = sum(fill.lack for fill in empty)
+        self.targets = {node: underfull for node, distance in apart.items() if distance > 0 and underfull}
+        self.targets |= dict.fromkeys(overfull, below_mean)
+
+        machines = defaultdict[str, list[Load]](list)
+        for load in loads:
+            machines[load.machine].append(load)
+        self._beside: dict[int, frozenset[int]] = {}  # the targets on a node's own machine
+        for disks in machines.values():
+            emptiest = underfull.intersection(disk.number for disk in disks)
+            for giver in (fill for fill in fills(disks) if fill.surplus):
+                node = giver.number
+                if beside := frozenset(each for each in emptiest if apart[node] - apart[each] > threshold):
+                    self._beside[node] = beside
+                    self.targets.setdefault(node, beside)
+                    self.budget.to_give[node] = max(self.budget.to_give[node], giver.surplus)
+
+        surplus = sum(fill.surplus for fill in self.fills if fill.number in overfull)
+        self.left_bytes = surplus or sum(fill.lack for fill in self.fills if fill.number in underfull)
 
     def source(self, chunk: ChunkCopies) -> int | None:
-        """The fullest of the overfull nodes that hold a chunk, or None if none of its nodes is overfull."""
-        full = (node for node in chunk.nodes if node in self.overfull)
-        return max(full, key=lambda node: (self.overfull[node], node), default=None)
+        """The giving node whose replica of a chunk should move, or None.  That is the fullest one.  But one that can
+        give within its machine goes first, because another machine's replica may not join it there.
+        """
+        ranks = [
+            (not takers.isdisjoint(self._beside.get(node, ())), self._apart[node], node)
+            for node in chunk.nodes
+            if (takers := self.takers(node, chunk))
+        ]
+        return max(ranks)[-1] if ranks else None
+
+    def takers(self, source: int, chunk: ChunkCopies) -> set[int]:
+        """The nodes to which ``source`` may give its replica of a chunk, within the budget."""
+        if source not in self.targets or self.budget.to_give[source] <= 0:
+            return set()
+        return {node for node in self.targets[source] if self.budget.to_take[node] > 0} - {*chunk.nodes, *chunk.others}
+
+    def charge(self, chunk: ChunkCopies, target: int) -> None:
+        """Take a copy that begins now out of the budget."""
+        if (source := self.source(chunk)) is not None:
+            self.budget.to_give[source] -= chunk.length
+            self.budget.to_take[target] -= chunk.length
 
     def wants(self, key: tuple[int, int], chunk: ChunkCopies, views: Mapping[int, NodeView]) -> bool:
         """Whether a replica of the chunk should move for the balance.  A shard waits while another shard is being
@@ -92,5 +139,4 @@ class Balance:
             return False
         if any(len(staying(each.nodes, views)) > 1 for each in chunk.siblings.values()):
             return False
-        taken = chunk.nodes + chunk.others
-        return any(node not in taken and node in views for node in self.underfull)
+        return any(node in views for node in self.takers(source, chunk))

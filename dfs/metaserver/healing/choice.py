@@ -75,7 +75,8 @@ class CopyChoice:
             self._goes = max(stay, key=lambda node: (self._closeness(node, stay), node))
         elif urgency == Need.BALANCE and balance is not None:
             self._goes = balance.source(chunk)
-            self._excluded = (living.keys() - balance.underfull).union(self._excluded)
+            takers = set() if self._goes is None else balance.takers(self._goes, chunk)
+            self._excluded = (living.keys() - takers).union(self._excluded)
 
         self._near = [living[node].rack for node in stay if node != self._goes]
         if chunk.coded is not None:

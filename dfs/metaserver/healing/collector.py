@@ -22,7 +22,7 @@ from dfs.protocol.limits import MAX_COMMITS
 PAGE = 64  # chunks of a file worked on at a time
 MAX_FILES = 512  # worked on at a time
 MAX_READ = 64  # pages of files read by one request
-MAX_WAITING = 10_000  # files that are known to wait; more are found by the sweep
+MAX_WAITING = 10_000  # files that are known to wait; more are found by a sweep that begins at once
 ORDERS_PER_NODE = 128
 ORDER_TIMEOUT = 30.0
 SWEEP_SECONDS = 60.0
@@ -130,18 +130,31 @@ class Collector:
         self._swept = 0.0  # when the last sweep ended
         self._reachable: Collection[int] | None = None  # the last time that orders were given
         self._missed = False  # a node has become reachable since the last sweep began
+        self._has_overflowed = False  # an ended file may not have been queued since the last sweep began
+        self._is_catching_up = False  # the present sweep looks for such files
         self._has_kept = False  # records that could have gone
 
     def ended(self, file_id: int) -> None:
         """Queue a file that has ended for garbage collection."""
-        if file_id not in self._work and len(self._waiting) < MAX_WAITING:
+        if file_id in self._work or file_id in self._waiting:
+            return
+        if len(self._waiting) < MAX_WAITING:
             self._waiting[file_id] = None
+        else:
+            self.events_missed()
+
+    def events_missed(self) -> None:
+        """Note that files may have ended without being queued.  A sweep looks for them at once."""
+        self._has_overflowed = True
 
     def request(self, now: float) -> Request | None:
         """What to read from the tables next, or None if nothing is due.  At most one request is out at a time."""
-        if self._sweep is None and now >= self._swept + (SOON_SECONDS if self._missed else SWEEP_SECONDS):
+        is_due = self._has_overflowed or now >= self._swept + (SOON_SECONDS if self._missed else SWEEP_SECONDS)
+        if self._sweep is None and is_due:
             self._sweep = 0
             self._missed = False
+            self._is_catching_up = self._has_overflowed
+            self._has_overflowed = False
         while self._waiting and len(self._work) < MAX_FILES:
             file_id, _ = self._waiting.popitem(last=False)
             self._work.setdefault(file_id, _Work())
@@ -164,6 +177,7 @@ class Collector:
             self._sweep = reply.files[-1] if len(reply.files) == MAX_FILES else None
             if self._sweep is None:
                 self._swept = now
+                self._is_catching_up = False
 
         for page in reply.pages:
             work = self._work.get(page.file_id)
@@ -307,5 +321,7 @@ class Collector:
         return self._missed
 
     def busy(self) -> int:
-        """How many files are being collected, or are known to wait."""
-        return len(self._work) + len(self._waiting)
+        """How many files are being collected, or are known to wait.  All that were not queued count as
+        one, so a writer on full disks waits for their space too.
+        """
+        return len(self._work) + len(self._waiting) + (self._has_overflowed or self._is_catching_up)

@@ -37,7 +37,7 @@ from itertools import islice
 
 from dfs.codec.record import record
 from dfs.metaserver.healing.backlog import Backlog, BacklogEntry
-from dfs.metaserver.healing.balance import Balance
+from dfs.metaserver.healing.balance import Balance, Budget
 from dfs.metaserver.healing.broken_links import BrokenLinks
 from dfs.metaserver.healing.choice import AWAITS_MACHINE, ChunkNeeds, CopyChoice
 from dfs.metaserver.healing.debt import NO_FREE_SPACE, Debt, Work, debt_of, live_copies
@@ -127,6 +127,7 @@ class Planner:
         self.drains = Drains()
         self.links = BrokenLinks()
         self.balance: Balance | None = None
+        self._budget = Budget({}, {})
         self.has_more = False
         self.on_surplus: Callable[[Key], None] = lambda key: None
         self.on_unplaceable: Callable[[ChunkCopies, str], None] = lambda chunk, reason: None
@@ -479,6 +480,8 @@ class Planner:
         self._forget(key)
         self._next_job += 1
         self.sweeps.has_repaired |= copy.urgency <= Need.LEAVING
+        if copy.urgency == Need.BALANCE and self.balance is not None:
+            self.balance.charge(copy.chunk, copy.target)
         self._pending.begin(key, copy, now)
         self._streams.begin(copy, now, self._idle.living)
         return copy
@@ -490,11 +493,19 @@ class Planner:
         :param balance: as it is now; None: rebalancing is off.
         """
         self.balance = balance
-        if balance is None or now < self._next_rebalance:
+        if balance is None:
             return
-        self._next_rebalance = now + REBALANCE_SECONDS
-        if self._scans.is_over() and not (self._backlog or self._pending):
-            for node in balance.overfull:
+        is_due = now >= self._next_rebalance
+        if is_due:
+            self._next_rebalance = now + REBALANCE_SECONDS
+        begins_scan = is_due and self._scans.is_over() and not (self._backlog or self._pending)
+
+        has_other_nodes = balance.budget.to_give.keys() != self._budget.to_give.keys()
+        if begins_scan or has_other_nodes:
+            self._budget = balance.budget
+        balance.budget = self._budget
+        if begins_scan:
+            for node in balance.targets:
                 self._open_scans[node] = b""
 
     # ---- for status

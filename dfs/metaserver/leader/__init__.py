@@ -10,6 +10,8 @@
     allocation.py     nodes for new chunks, and what they are promised
     grants.py         signed permissions for chunk servers
     leases.py         which uploads still have a writer
+    claims.py         which mount has locked which name
+    closed_drafts.py  drafts whose close waits for its log entry
     reserved_ids.py   ids for small files, and who was granted them
     conversions.py    chunks that wait for another scheme, and their jobs
     agenda.py         when which top folder needs upkeep

@@ -37,6 +37,8 @@ from dfs.metaserver.leader.activity import Activity
 from dfs.metaserver.leader.agenda import Agenda
 from dfs.metaserver.leader.allocation import Allocation
 from dfs.metaserver.leader.census import CensusTaker
+from dfs.metaserver.leader.claims import ClaimTable
+from dfs.metaserver.leader.closed_drafts import ClosedDrafts
 from dfs.metaserver.leader.conversions import Conversions
 from dfs.metaserver.leader.grants import Grants
 from dfs.metaserver.leader.inventories import InventoryTurns
@@ -127,6 +129,8 @@ class Leader:
         self.liveness = Liveness(config.suspect_after, config.dead_after)
         self.leases = LeaseTable(int(config.upload_ttl * 1000), int(config.lease * 1000))
         self.reserved_ids = ReservedIds(self.leases.lease_ms)
+        self.claims = ClaimTable(services.clock.running_ms())
+        self.closed_drafts = ClosedDrafts()
         self.grants = Grants(services.keys, self.now_ms)
         self.allocation = Allocation(roster, self.view, random, config.write_quorum.of)
         self.jobs = Jobs(self._job_expired)
@@ -346,7 +350,7 @@ class Leader:
         roster = self.services.roster
         entries = [(number, roster.entry(number)) for number in roster.numbers()]
         loads = (
-            Load(number, entry.total, entry.record.bytes)
+            Load(number, entry.total, entry.record.bytes, entry.record.machine)
             for number, entry in entries
             if entry is not None and self.state(number) is NodeState.ALIVE
         )

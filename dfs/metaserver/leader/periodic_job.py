@@ -25,6 +25,7 @@ class PeriodicJob(enum.StrEnum):
     SPACE_SAMPLES = "space samples"
     EXPIRED_UPLOADS = "expired uploads"
     MULTIPART_UPLOADS = "multipart uploads"
+    CLOSED_DRAFTS = "closed drafts"
     IDLE_DRAFTS = "idle drafts"
     RESERVED_IDS = "reserved ids"
     DELETED_FILES = "deleted files"

@@ -1,8 +1,8 @@
 """The rules for a member that serves a throwaway copy of a member's folder, under `dfs serve --read-only`.
 
 Its own tables do change: chunk servers register, and their inventories correct the record.  But it refuses what a
-client would change, runs no job that ends or moves anything, and neither dials nor names a server of the cluster that
-it was copied from (see also dfs.metaserver.cluster.members).
+client would change, runs no job that ends a file or moves a chunk, and neither dials nor names a server of the cluster
+that it was copied from (see also dfs.metaserver.cluster.members).
 """
 
 from datetime import datetime

@@ -12,6 +12,7 @@ The file system::
     damage.py           damaged replicas, disks in trouble, quarantine
     lost_chunks.py      no upload is acknowledged after one of its chunks was lost
     full_disks.py       the errors for full disks; space_use.py: what holds the space
+    free_space.py       how many bytes of new files fit
     reserved.py         uploads of files with reserved ids, which take one log entry
     short_circuit.py    the short circuits to chunk servers in this process, for clients on this machine
     folders.py          folders: remove, rename, usage, quota, expiry
@@ -29,6 +30,7 @@ The features that are built on it::
     policies.py         the redundancy of folders
     multipart.py        multipart uploads; recipes of composed files
     safety.py           what the files survive; the labels of disks
+    claims.py           the locks of mounts
     mounts.py           monitoring: the files that mounts could not store
     metrics.py          monitoring: counters, gateways, the overview of the console
     notify.py           targets of notifications, and the gateway that sends them

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from dfs.metaserver.access.right_holders import right_holders
 from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
@@ -64,8 +65,12 @@ class FolderRequests:
         return progress
 
     async def rename_progress(self, request: m.GetFolderRename) -> m.FolderRename:
+        """Tell how far a rename is, or raise the error with which its check has ended."""
         self._leading()
-        return await self._database.read(folders.rename_progress, request.folder, request.number)
+        record = await self._database.read(folders.rename_of, request.folder, request.number)
+        if record.refusal:
+            decode_answer(record.refusal)
+        return record.progress
 
     async def right_holders(self, request: m.GetRightHolders, user: Principal) -> m.RightHolders:
         self._leading()

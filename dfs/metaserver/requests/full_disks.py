@@ -18,6 +18,7 @@ from dfs.metaserver.leader.space import Need
 from dfs.metaserver.leader.unfinished import unfinished
 from dfs.metaserver.placement.capacity import max_file_size
 from dfs.metaserver.placement.policy import size_for
+from dfs.metaserver.requests.free_space import free_space
 from dfs.metaserver.requests.space_use import SpaceCount
 from dfs.metaserver.tables import queries, space, stored_bytes
 from dfs.protocol import messages as m
@@ -213,6 +214,15 @@ class SpaceRequests:
         if sum(map(bool, _free_for_uploads(leader))) < quorum:
             raise ClusterFull(FULL)
         raise _Shortfall(request.length, fits)
+
+    async def free_space(self, request: m.GetFreeSpace) -> m.FreeSpace:
+        if request.copies > MAX_REPLICATION:
+            raise BadRequest(f"replication {request.copies} is not from 1 to {MAX_REPLICATION}")
+        leader = self._leading()
+        found = await free_space(leader, request.name, request.copies)
+        if request.wanted <= found.free:
+            return found
+        return evolve(found, is_returning=await _is_returning(leader))
 
     async def end_idle_uploads(self, request: m.EndIdleUploads) -> m.UploadsEnded:
         leader = self._leading()

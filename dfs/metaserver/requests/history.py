@@ -11,7 +11,8 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.requests import purging
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import history
+from dfs.metaserver.tables import history, moving
+from dfs.metaserver.tables.paging import TimeLimit
 from dfs.metaserver.tables.reach import LIST_VERSIONS, Reach, reached
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
@@ -51,8 +52,7 @@ class HistoryRequests:
 
     async def versions(self, request: m.ListVersions, user: Principal) -> m.VersionPage:
         self._leading()
-        arguments = within, user, history.list_versions, request, self._services.page_time
-        return await self._database.read(reached, user, LIST_VERSIONS, *arguments)
+        return await self._database.read(_versions, user, request, self._services.page_time)
 
     async def changes(self, request: m.ListChanges, user: Principal) -> m.ChangePage:
         self._leading()
@@ -95,6 +95,12 @@ class HistoryRequests:
         self._leading()
         async with purging.with_stand_ins(self._database, [request.file_id]):
             return await self._database.propose(request, m.FileInfo)
+
+
+def _versions(store: IKeyValueStore, user: Principal, request: m.ListVersions, time: TimeLimit) -> m.VersionPage:
+    page = within(Reach(store, user, LIST_VERSIONS).view(), user, history.list_versions, request, time)
+    moving.check_versions(store, request, page)
+    return page
 
 
 def _snapshots(store: IKeyValueStore, user: Principal, folder: str) -> m.Snapshots:

@@ -18,6 +18,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
@@ -86,6 +87,7 @@ class MirrorTargetRequests:
         if request.test:
             if (test := machines.test(request.test, self._services.seconds())) is None:
                 raise FileNotFound("nobody waits for this test of a target any more")
+            _check_knows_format(peer, test.request.target)
             return m.OpenedTarget(test.request.target, test.request.secrets, False, test.request.prepares)
 
         name = request.name
@@ -96,6 +98,7 @@ class MirrorTargetRequests:
         if record is None or record.details.target is None or record.secrets is None:
             hint = f"name the target, or store one with `dfs mirror change {shlex.quote(name)} --to TARGET`"
             raise FileNotFound(f"the mirror {name} has no stored target", hint)
+        _check_knows_format(peer, record.details.target)
         details = record.details
         if request.machine not in ("", details.machine):
             raise PreconditionFailed(f"the machine {details.machine} runs the mirror {name} now")
@@ -111,7 +114,7 @@ class MirrorTargetRequests:
 
         for name, record in await self._targets.read_stale():
             details = record.details
-            if machines.is_vacant(details, now):
+            if machines.is_vacant(details, now) and _knows_format(peer, details.target):
                 command = commands.AssignMirror(name, details.edition, details.machine, request.machine)
                 await self._database.propose(command, m.Done)
         found = await self._targets.read_stale()
@@ -162,6 +165,16 @@ def _machine_of_folder(target: m.MirrorTarget, served: list[str], at_caller: lis
 
 def _host_of(peer: PeerInfo) -> str:
     return peer.address.rpartition(":")[0]
+
+
+def _knows_format(peer: PeerInfo, target: m.MirrorTarget | None) -> bool:
+    """Whether a program can use a target.  dfs 0.8.0 would take a repository for an encrypted mirror."""
+    return target is None or not target.is_repository or peer.level >= LEVEL_11
+
+
+def _check_knows_format(peer: PeerInfo, target: m.MirrorTarget) -> None:
+    if not _knows_format(peer, target):
+        raise BadRequest(f"the backup in {target.address} needs a newer dfs", "upgrade dfs on this machine")
 
 
 def _check_cluster_key(peer: PeerInfo) -> None:

@@ -17,6 +17,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.chunks.stripes import check_commit, policy_for_writer
 from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.allocation import Nodes, Reservation
+from dfs.metaserver.leader.closed_drafts import folder_of_draft, shows_closes
 from dfs.metaserver.leader.grants import note_for
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests import full_disks, lost_chunks, purging
@@ -44,6 +45,7 @@ from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
     MAX_REPLICATION,
     Label,
+    check_name,
     label_name,
 )
 
@@ -183,8 +185,16 @@ class UploadRequests:
         return await self._database.propose(request, FileInfo)
 
     async def close_draft(self, request: m.CloseDraft) -> m.Done:
-        self._leading()
-        return await self._database.propose(request, m.Done)
+        """Close a draft.  Where nothing shows the difference, the answer does not wait for the log entry."""
+        leader = self._leading()
+        check_name(request.name)
+        folder = await self._database.read(folder_of_draft, request)
+        leader.check()
+        if folder is None:
+            return m.Done()
+        if shows_closes(folder, leader.now_ms()) or not leader.closed_drafts.add(request, self._services.seconds()):
+            return await self._database.propose(request, m.Done)
+        return m.Done()
 
     async def compose(self, request: m.ComposeFile) -> FileInfo:
         leader = self._leading()

@@ -18,6 +18,7 @@
     accounts      users and their keys in memory
     bucket_denials  the Deny statements of bucket policies in memory
     principals    what named policies give a user, and leave to a key
+    moving        hides a folder from readers while it is half moved
     visible       reading for the check of rights: names of file ids, listings within prefixes
     reach         reading only the part of the history that a user may see
     history       reading the past: moments, versions, snapshots, the feed

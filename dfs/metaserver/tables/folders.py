@@ -1,20 +1,23 @@
 """Queries about top folders: their settings, their usage, and renames in progress."""
 
+from struct import Struct
+
 from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import queries, schema, stored_bytes
-from dfs.metaserver.tables.records import FileRecord, FolderRecord, UsageRecord
+from dfs.metaserver.tables.records import FileRecord, FolderRecord, RenameRecord, UsageRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
 from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL
-from dfs.protocol.messages import FileInfo, FolderRename, Usage, UsagePage
+from dfs.protocol.messages import FileInfo, Usage, UsagePage
 from dfs.protocol.messages.folders import MAX_REMOVALS, FolderInfo, FolderRemoval, PastUsage, top_folder
 from dfs.protocol.values import Properties
 
 NAMES_PER_ENTRY = 256  # names that one log entry renames, counts or expires
 PAGE_FOLDERS = 200  # folders; with the longest names a page still fits a frame
 MAX_RENAMES = 64  # records of renames; beyond it the oldest finished one is dropped
+FOLDER_TIME = Struct(">QQ")  # a row of FOLDER_TIMES: the wall time in ms, and the files that the folder has at least
 
 
 def folder_properties(record: FolderRecord, marker: FileRecord | FileInfo | None) -> Properties:
@@ -72,14 +75,21 @@ def _usage(store: IKeyValueStore, folder: str, usage: UsageRecord) -> Usage:
     )
 
 
-def running_renames(store: IKeyValueStore) -> list[int]:
-    """The numbers of the folder renames in progress."""
-    return [number for number, record in schema.RENAMES.page(store, MAX_RENAMES) if record.progress.number]
+def changed_ms(store: IKeyValueStore, folder: str) -> int:
+    """The wall time at which a folder of any depth last gained or lost a name; 0 if its marker's time holds."""
+    row = schema.FOLDER_TIMES.get(store, folder)
+    return FOLDER_TIME.unpack(row)[0] if row else 0
 
 
-def rename_progress(store: IKeyValueStore, folder: str, number: int) -> FolderRename:
-    """The progress of a folder rename.  Raises FileNotFound for a rename that is over and forgotten."""
+def running_renames(store: IKeyValueStore, only_blocking: bool = False) -> list[int]:
+    """The numbers of the folder renames in progress, or only of those for which readers wait."""
+    renames = schema.RENAMES.page(store, MAX_RENAMES)
+    return [number for number, each in renames if (each.is_moving_whole if only_blocking else each.progress.number)]
+
+
+def rename_of(store: IKeyValueStore, folder: str, number: int) -> RenameRecord:
+    """The record of a folder rename.  Raises FileNotFound for a rename that is over and forgotten."""
     record = schema.RENAMES.get(store, number)
     if record is None or record.folder != folder:
         raise FileNotFound(f"{folder!r} is not being renamed any more", hint="`dfs ls` shows where its files are")
-    return record.progress
+    return record

@@ -17,8 +17,9 @@ def pattern_of(store: IKeyValueStore, name: str, target: m.MirrorTarget) -> tupl
     """What the mirror for a further disk takes from the mirror ``name``.  Raises PreconditionFailed."""
     mirror = schema.MIRRORS.get(store, name)
     record = schema.MIRROR_TARGETS.get(store, name) or TargetRecord()
-    is_alike = target.takes_turns_with(record.details.target) and target.is_encrypted == record.details.is_encrypted
-    if mirror is None or not is_alike:
+    details = record.details
+    has_same_format = (target.is_encrypted, target.is_repository) == (details.is_encrypted, details.is_repository)
+    if mirror is None or not (has_same_format and target.takes_turns_with(details.target)):
         raise PreconditionFailed(f"the mirror {quoted(name)} was changed or removed meanwhile", "try again")
     whole = schema.WHOLE_MIRRORS.get(store, name)
     return m.NewMirror(mirror.folder, mirror.user, mirror.alarm_ms, whole.public_key if whole else b""), record

@@ -46,6 +46,7 @@ from dfs.protocol.values import (
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the ends_ms of content that other files show
 HELD = KEPT - 1  # that of a file which a version, a window or a snapshot holds
+MAX_REFUSAL = 9000  # bytes of an encoded error, whose message and hint have 4,096 each
 NEVER = (1 << 64) - 1  # above every stamp
 UNENDING_MS = 100 * 365 * 86_400_000  # the cluster time of an end that waits for a person, after a restore
 MAX_CLOCKS = 1 << 14  # rows of CLOCKS.  Each outage adds one, so they last for 44 years of daily starts.
@@ -309,8 +310,25 @@ class UsageRecord:
 
 
 @record
+class RenameCheck:
+    """The check before a rename moves anything.  It keeps the rest of the command for then.
+
+    :ivar needed: the bytes that the names checked so far would add to what the target's quota counts.
+    """
+
+    exclusive: bool
+    leaves_settings: bool
+    needed: U64 = 0
+
+
+@record
 class RenameRecord:
-    """The rename of a folder that takes several steps; the next one begins ``after`` this name."""
+    """The rename of a folder that takes several steps; the next one begins ``after`` this name.
+
+    :ivar is_whole: the target was empty, so all names move or none, and readers wait meanwhile.
+    :ivar check: None once the names move.
+    :ivar refusal: the encoded error with which the check has ended.
+    """
 
     folder: Name
     target: Name
@@ -320,6 +338,13 @@ class RenameRecord:
     has_own_quota: Annotated[bool, Since(LEVEL_5)] = False  # the quota came along, so it refuses none of the files
     # Who asked, for the audit lines of later steps.
     audit_fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS), Since(LEVEL_8)] = b""
+    is_whole: Annotated[bool, Since(LEVEL_11)] = False
+    check: Annotated[RenameCheck | None, Since(LEVEL_11)] = None
+    refusal: Annotated[bytes, Blob(MAX_REFUSAL), Since(LEVEL_11)] = b""
+
+    @property
+    def is_moving_whole(self) -> bool:
+        return self.is_whole and self.check is None and self.progress.number > 0
 
 
 @record

@@ -57,6 +57,8 @@ COUNTED = Table(b"c", "", bytes)  # the last name that the usage covers, or ALL_
 EXPIRY = Table(b"l", "n", r.ExpiryRecord)  # top folder
 REMOVALS = Table(b"b", "nQ", r.RemovalRecord)  # top folder, the stamp at which its settings ended
 RENAMES = Table(b"m", "Q", r.RenameRecord)  # number
+FOLDER_TIMES = Table(b"'f", "n", bytes)  # folder of any depth: when its names last changed (folders.FOLDER_TIME)
+MOVING = Table(b"'m", "", bytes)  # it is there while readers wait for one of the RENAMES
 
 # ---- the past
 FORMER = Table(b"h", "nQ", r.NumberRecord)  # name, until: the id of the file that had the name
@@ -111,6 +113,7 @@ DELETED = Table(b"Z", "Q", r.NumberRecord)  # file id: it was recovered and then
 SESSIONS = Table(b"S", "s", r.SessionRecord)  # session
 ANSWERS = Table(b"A", "sQ", bytes)  # session, sequence: the remembered answer
 SESSION_USE = Table(b"T", "Qs", bytes)  # active_ms, session: by last use, for eviction
+LOCK_HOLDERS = Table(b"'h", "Q", bytes)  # id of a mount that takes locks: the name of its user
 USERS = Table(b"u", "n", r.AccountRecord)  # user name
 ENDED_TOKENS = Table(b"/", "Q", r.EndedTokensRecord)  # the number of the key that signed them
 NAMED_POLICIES = Table(b"&", "n", NamedPolicy)  # its name

@@ -94,7 +94,7 @@ class ScaleTests(SynchronousTestCase):
         self.assertEqual(len(costs), 1)
         self.bench.finish(granted.file_id, 1, 4096)
         gets, scans, changed, _ = self.store.taken()
-        self.assertLessEqual(gets, 10)  # among them the folder's settings and stored bytes
+        self.assertLessEqual(gets, 11)  # among them the folder's settings, its time and its stored bytes
         self.assertEqual(scans, 0)
         self.assertLessEqual(changed, 10)
 

@@ -21,6 +21,7 @@ from dfs.metaserver.tables.records import (
     Head,
     KeyRecord,
     NotifyRecord,
+    RenameCheck,
     RenameRecord,
     TargetRecord,
 )
@@ -83,6 +84,12 @@ class StoredBytesTests(SynchronousTestCase):
         stamps = "".join(f"{stamp:016x}" for stamp in (1, 2, 3, 4))
         self.assertEqual(schema.USERS.codec.encode(account)[-39:].hex(), "0001" + "0002622f" + stamps + "01")
 
+    def test_whole_rename(self) -> None:
+        """Its check and its refusal end the record of a rename."""
+        progress = m.FolderRename(0, 0, 0, 0)
+        rename = RenameRecord("", "", False, "", progress, False, b"", True, RenameCheck(True, False, 2), b"x")
+        self.assertEqual(schema.RENAMES.codec.encode(rename)[-15:].hex(), f"01010100{2:016x}000178")
+
     def test_terms(self) -> None:
         """Those of a user and of its keys follow the bytes of earlier releases."""
         account = AccountRecord(
@@ -102,6 +109,7 @@ class StoredBytesTests(SynchronousTestCase):
         for code, command, tail in (
             (10, m.DeleteFile(operation, None, None, keeps_trash=True), "0000000000000000000001"),
             (53, m.DeleteFiles(operation, (), keeps_trash=True), "000001"),
+            (53, m.DeleteFiles(operation, (), versions=(7,)), "000000" + "0001" + "00" * 7 + "07"),
         ):
             self.assertEqual(table.CODECS[code].encode(command).hex(), "01" + "00" * 40 + tail)
 
@@ -167,6 +175,20 @@ class StoredBytesTests(SynchronousTestCase):
              "0000010002622f"),
         ):  # fmt: skip
             self.assertEqual(codec.decode(bytes.fromhex(golden)), value)
+
+    def test_key_file(self) -> None:
+        """That of a repository follows the fields of level 10."""
+        record = TargetRecord(m.MirrorDetails(m.MirrorTarget("/usb", key_file=b"{}"), shares_disk=True))
+        self.assertEqual(schema.MIRROR_TARGETS.codec.encode(record)[-6:].hex(), "01" + "00027b7d" + "00")
+
+    def test_backup_history(self) -> None:
+        """It follows the fields of level 10, in the record and in the command."""
+        history = m.BackupHistory(1, (m.BackupSnapshot(2, 3, 4, 5, True),))
+        golden = "01" + f"{1:016x}" + "0001" + "".join(f"{each:016x}" for each in (2, 3, 4, 5)) + "01"
+        record = TargetRecord(m.MirrorDetails(history=history))
+        note = m.NoteMirror(m.Operation(bytes(16), 0, 0), "", "", None, None, history=history)
+        self.assertEqual(schema.MIRROR_TARGETS.codec.encode(record).hex()[-len(golden) :], golden)
+        self.assertEqual(table.CODECS[156].encode(note).hex()[-len(golden) :], golden)
 
     def test_ties_of_public_rules(self) -> None:
         """They follow the fields of level 10."""

@@ -272,8 +272,7 @@ class FileInfo:
 
 @record
 class GetFile:
-    """Look up a file by exactly one of ``name`` and ``file_id``.  ``properties`` asks for its properties too.  With
-    ``when`` an id also finds a file that has lost its name.
+    """Look up a file by exactly one of ``name`` and ``file_id``.  ``properties`` asks for its properties too.
 
     With ``when`` an id also finds a file that has lost its name.
     """
@@ -408,11 +407,15 @@ class FilePage:
     """
     A page of a listing.  ``token`` is b"" at the end.  ``folders`` end with the delimiter; they and the files count as
     one list.
+
+    ``changed_ms`` is the wall time at which the folder that the prefix names last gained or lost a name.  Only the
+    first page of a listing with properties has it.  It is 0 if the time of the folder's marker was set since.
     """
 
     files: Annotated[tuple[FileInfo, ...], AtMost(MAX_PAGE)]
     token: Token
     folders: Annotated[tuple[Name, ...], AtMost(MAX_PAGE), Since(LEVEL_3)] = ()
+    changed_ms: Annotated[U64, Since(LEVEL_11)] = 0
 
 
 @record

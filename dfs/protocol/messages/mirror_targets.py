@@ -12,7 +12,7 @@ from typing import Annotated
 from dfs.codec.fields import U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.levels import LEVEL_10
+from dfs.protocol.levels import LEVEL_10, LEVEL_11
 from dfs.protocol.messages.batches import Refusal
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.users import UserName
@@ -22,9 +22,11 @@ MAX_MIRRORS = 100
 MAX_MIRROR_TEXT = 1024
 MAX_TARGET_WORD = 255
 MAX_TARGET_SECRET = 256
+MAX_KEY_FILE = 1024
 MAX_LEFT_OUT = 100  # buckets of one mirror
 MAX_LEFT_OUT_LENGTH = 8192  # of all their names
 MAX_TARGET_TESTS = 8  # that the leader keeps
+MAX_LISTED_SNAPSHOTS = 24  # of one repository
 
 MirrorName = Annotated[str, Text(64)]
 MirrorText = Annotated[str, Text(MAX_MIRROR_TEXT)]
@@ -40,10 +42,12 @@ class MirrorTarget:
     :ivar is_encrypted: the files are encrypted with the ``encryption`` of the TargetSecrets.
     :ivar machine: the machine that has the folder.  No other runs the mirror.
     :ivar folder_id: identifies the folder, so that neither another disk nor the empty mount point is taken for it.
-    :ivar keep_ms: for how long the folder keeps replaced and deleted files.
+    :ivar keep_ms: for how long a folder or a repository keeps replaced and deleted files.  With 0 that decides.
     :ivar limit: bytes a second, or 0.
     :ivar interval_ms: between two rounds.  With None the mirror chooses.
     :ivar former_owner: the mirror whose copy lay there, and which an admin has let this one take over.
+    :ivar key_file: makes the target a repository, and opens that for `restic`.  It is no secret: it lies at the target
+        too, and its password is the backup key.
     """
 
     address: MirrorText
@@ -57,6 +61,12 @@ class MirrorTarget:
     limit: U64 = 0
     interval_ms: U64 | None = None
     former_owner: TargetWord = ""
+    key_file: Annotated[bytes, Blob(MAX_KEY_FILE), Since(LEVEL_11)] = b""
+
+    @property
+    def is_repository(self) -> bool:
+        """Whether the target holds snapshots in restic's format, and not a copy of each file.  It is encrypted then."""
+        return bool(self.key_file)
 
     @property
     def is_folder(self) -> bool:
@@ -127,6 +137,30 @@ class BackupTest:
 
 
 @record
+class BackupSnapshot:
+    """One whole snapshot of a repository.
+
+    :ivar files, size: of all that it has.
+    :ivar added: the bytes that its round has sent to the target.
+    :ivar is_held: it stays until the owner confirms a loss.
+    """
+
+    time_ms: U64
+    files: U64
+    size: U64
+    added: U64
+    is_held: bool
+
+
+@record
+class BackupHistory:
+    """How many whole snapshots a repository has, and some of them, newest first.  The oldest is among these."""
+
+    count: U64 = 0
+    listed: Annotated[tuple[BackupSnapshot, ...], AtMost(MAX_LISTED_SNAPSHOTS)] = ()
+
+
+@record
 class MirrorDetails:
     """What the cluster keeps beside a Mirror record.  A recovery resets the mirror's progress, and leaves this alone.
 
@@ -134,7 +168,7 @@ class MirrorDetails:
     :ivar left_out: the buckets that a mirror of all buckets does not copy.
     :ivar machine: the machine whose `dfs serve` runs the mirror, or "".
     :ivar edition: changes with the target and its secrets, so that the runner is started anew.
-    :ivar disk, test: as the runner has last noted them.
+    :ivar disk, test, history: as the runner has last noted them.
     :ivar accepts_plain, accepts_no_history: the owner has said --no-encrypt, or --no-history.
     :ivar shares_disk: the target is a folder on a disk of the cluster, so it does not count as a backup.
     """
@@ -148,10 +182,15 @@ class MirrorDetails:
     accepts_plain: Annotated[bool, Since(LEVEL_10)] = False
     accepts_no_history: Annotated[bool, Since(LEVEL_10)] = False
     shares_disk: Annotated[bool, Since(LEVEL_10)] = False
+    history: Annotated[BackupHistory | None, Since(LEVEL_11)] = None
 
     @property
     def is_encrypted(self) -> bool:
         return self.target is not None and self.target.is_encrypted
+
+    @property
+    def is_repository(self) -> bool:
+        return self.target is not None and self.target.is_repository
 
 
 @record
@@ -196,8 +235,9 @@ class AddMirrorDisk:
 
 @record
 class NoteMirror:
-    """The process that runs a mirror records the state of the target's disk, or the result of a test of the copy.
-    What the owner accepts is recorded in this way too.  What is None stays as it is, and so does an acceptance.
+    """The process that runs a mirror records the state of the target's disk, the result of a test of the copy, or the
+    snapshots of a repository.  What the owner accepts is recorded in this way too.  What is None stays as it is, and
+    so does an acceptance.
     """
 
     operation: Operation
@@ -208,6 +248,7 @@ class NoteMirror:
     accepts_plain: Annotated[bool, Since(LEVEL_10)] = False
     accepts_no_history: Annotated[bool, Since(LEVEL_10)] = False
     shares_disk: Annotated[bool | None, Since(LEVEL_10)] = None
+    history: Annotated[BackupHistory | None, Since(LEVEL_11)] = None
 
 
 @record
@@ -286,6 +327,7 @@ class TargetVerdict:
     :ivar warning: what an admin should know of a target that can be used.
     :ivar free: the bytes that are free on the disk of a folder that has no copy yet.  Otherwise it is None.
     :ivar key_id: of the backup key that opens the users in that copy, or b"" if it has none.
+    :ivar is_encrypted_mirror: that copy is encrypted, and is no repository.
     """
 
     refusal: Refusal | None = None
@@ -296,6 +338,7 @@ class TargetVerdict:
     warning: MirrorText = ""
     free: Annotated[U64 | None, Since(LEVEL_10)] = None
     key_id: Annotated[bytes, Blob(8), Since(LEVEL_10)] = b""
+    is_encrypted_mirror: Annotated[bool, Since(LEVEL_11)] = False
 
 
 @record

@@ -197,6 +197,36 @@ class CheckRoom:
 
 
 @record
+class GetFreeSpace:
+    """Ask how many bytes of new files fit.  The leader answers with FreeSpace.
+
+    :ivar name: the files' top folder, or any name in it.  "" counts the trash of all folders.
+    :ivar copies: how many the writer has chosen, or 0 for the folder's redundancy.
+    :ivar wanted: if fewer bytes fit, the leader finds out whether space is about to return.
+    """
+
+    name: Name
+    copies: U8
+    wanted: U64
+
+
+@record
+class FreeSpace:
+    """What uploads may take now, in bytes of files.
+
+    :ivar total: ``free``, and what is stored and would not give way.
+    :ivar free: includes the trash that would give way.
+    :ivar is_known: False while too few disks work for any upload, or one has not reported yet.
+    :ivar is_returning: the wanted bytes do not fit, but more space is about to be free.
+    """
+
+    total: U64
+    free: U64
+    is_known: bool = True
+    is_returning: bool = False
+
+
+@record
 class EndIdleUploads:
     """Give up the unfinished uploads, multipart ones too, that nobody has written to for the time of a lease.  The
     leader answers with UploadsEnded.  The request may be repeated."""

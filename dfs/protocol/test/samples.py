@@ -11,6 +11,7 @@ from dfs.protocol.messages.table import TABLE
 GOLDEN = Path(__file__).parent / "golden" / "messages.hex"
 FIRST_MEMBERS = {
     "JobKind": 5, "RemovalKind": 2, "GrantKind": 3, "ClaimKind": 3, "MirrorStep": 5, "Effect": 5, "Remedy": 8,
+    "ClaimMode": 3,
 }  # fmt: skip
 """Members that came later must not change the samples."""
 

@@ -114,6 +114,7 @@ class SearchTests(SynchronousTestCase):
             if choice.follows:
                 self.assertFalse(choose(theirs.branch, ours.branch, theirs.branch.epoch).follows, (ours, theirs))
 
+    @slow
     def test_no_way_back(self):
         """A machine that has left its branch for a leader, and loses that leader, does not return."""
         for ours, theirs, choice in pairs():

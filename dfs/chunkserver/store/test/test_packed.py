@@ -17,6 +17,7 @@ from dfs.chunkserver.store.test.test_crash import keeper_of
 from dfs.chunkserver.test.fakes import ENDED, InlineThreads, blocks_of, held_by, keeping, put, sha256_of
 from dfs.chunkserver.test.packed import PACK, ROOT, PackedCase, bytes_of, open_packed, ref, small
 from dfs.disk.errors import DiskFull, SyncFailed
+from dfs.disk.probe import PROBE_TIMEOUT_TICKS, DiskWatch, Probe
 from dfs.protocol.errors import (
     DiskFailed,
     NoSpace,
@@ -98,6 +99,28 @@ class StoreTests(PackedCase):
         for each in done[1:]:
             self.assertIsInstance(self.successResultOf(each)[0], HeldReplica)
         self.assertEqual(self.held(), list(range(1, 30)))
+
+    def test_disk_hangs_during_a_put(self) -> None:
+        """The put is refused, but its record is listed.  So a delete erases it once the disk works again."""
+        threads = InlineThreads()
+        self.disk.end_process()
+        self.store = self.start(threads)
+        self.put(9)
+        probe = Probe(self.disk, ROOT, "lock", ["segments"])
+        watch = self.store.disk.watch = DiskWatch(probe, threads.run, 5.0, self.store.disk.probed)
+        threads.held = True
+        putting = self.begin_put([small(1)])
+        for _ in range(1 + PROBE_TIMEOUT_TICKS):
+            watch.tick()
+        threads.held = False
+        threads.waiting.pop(0)()
+        self.assertIsInstance(self.successResultOf(putting)[0], DiskFailed)
+        threads.release()
+        self.assertEqual((self.store.disk.failure, self.held()), ("", [1, 9]))
+
+        self.run_now(self.store.delete(ref(1), ENDED))
+        self.restart()
+        self.assertEqual(self.held(), [9])
 
     def test_at_rest(self) -> None:
         """The store is at rest when what waits behind a sync is done as well, and nothing begins after that: another

@@ -10,7 +10,7 @@ from zope.interface import implementer
 
 from dfs.chunkserver.files import writer
 from dfs.chunkserver.files.segment_format import SMALL
-from dfs.chunkserver.store import damage, saved, write_queue
+from dfs.chunkserver.store import damage, publishing, saved, write_queue
 from dfs.chunkserver.store.damage import SLOW_DISK_SECONDS
 from dfs.chunkserver.store.publishing import MAX_SYNCS
 from dfs.chunkserver.store.store import MAX_READ_BACKS
@@ -301,8 +301,20 @@ class WaitTests(QueueCase):
         self.assertEqual([self.successResultOf(each).file_id for each in healing], list(range(1, 21)))
         self.assertEqual((disk.shared, self.store.packed.groups.syncs - syncs), ((10, 10), 1))
 
+    def test_few_healed(self) -> None:
+        """A group of four large shards is synced without syncfs, which would cost a spinning disk more."""
+        self.begin_on(disk := SharingDisk())
+        self.overlap(self.heal)
+        disk.shared = ()
+        healing = [self.heal(file_id) for file_id in range(1, 5)]
+        self.work()
+        self.clock.advance(IDLE_TIMEOUT)
+        self.work()
+        self.assertEqual(([self.successResultOf(each).file_id for each in healing], disk.shared), ([1, 2, 3, 4], ()))
+
     def test_upload_takes_healed_along(self) -> None:
         """A client waits neither for healed replicas nor, by syncfs, for the writes of other programs."""
+        self.patch(publishing, "MIN_SYNCFS_FILES", 2)
         self.begin_on(disk := SharingDisk())
         self.overlap(self.heal)
         disk.shared = ()
@@ -456,6 +468,7 @@ class PowerCutTests(QueueCase):
         """After a power cut at any step each acknowledged file is there, and each that is there is whole."""
         self.patch(saved, "MIN_REPLICAS", 1)
         self.patch(saved, "MIN_FILES_TO_SKIP_LISTING", 0)
+        self.patch(publishing, "MIN_SYNCFS_FILES", 2)
         ended = 0
         for step in count(1):
             self.begin_on(new_disk())

@@ -43,10 +43,10 @@ class TableTests(SynchronousTestCase):
         self.assertEqual({type(actions) for each, row in rows for actions, _ in row.needs(each)}, {int})
 
     def test_operations_are_changes(self):
-        """So they stand in the audit log, except the steps within an upload."""
+        """So they stand in the audit log, except the steps within an upload, and a mount that begins to lock."""
         operations = [type(each) for each in CLIENT_REQUESTS if hasattr(each, "operation")]
         unmarked = {each for each in operations if not table.rights_of(each).changes}
-        self.assertEqual(unmarked, {m.AllocateChunks, m.ReplaceChunk})
+        self.assertEqual(unmarked, {m.AllocateChunks, m.ReplaceChunk, m.AddHolder})
 
 
 class GuardTests(SynchronousTestCase):

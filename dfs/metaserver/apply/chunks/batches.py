@@ -95,8 +95,7 @@ def _finish_one(state: Transaction, item: ChunkCommit, wall_ms: int) -> FinishOu
 
 def delete(state: Transaction, command: DeleteFiles) -> FilesDeleted:
     """Delete a batch of files, each independently."""
-    remove = partial(trash.remove, state, keeps_trash=command.keeps_trash)
-    outcomes = [DeletedFile(*_alone(state, partial(remove, at.name, at.file_id))) for at in command.files]
+    outcomes = [DeletedFile(*_alone(state, partial(trash.delete, state, single))) for single in command.singles()]
     return FilesDeleted(tuple(outcomes))
 
 

@@ -13,8 +13,10 @@ The features that are built on it::
     patches trees                     small edits; the trees of lists by which versions share their rows
     merges                            an append replaces small pieces by one
     expiry due                        files and versions are deleted by age; when each name is due
+    folder_times                      when a folder last gained or lost a name
     snapshots versions locks feed     the past of a folder
     drafts                            the stores of a file that stays open
+    lock_holders                      the mounts that hold file locks
     provenance                        the time and the age that a version had at another service
     mirrors                           how far a copy in another place is
     whole_mirrors mirror_work         a mirror of all buckets; the buckets in which it has work

@@ -8,7 +8,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.commands import ComposeFile
-from dfs.metaserver.apply.files import due, extents, locks, names, past, provenance
+from dfs.metaserver.apply.files import due, extents, folder_times, locks, names, past, provenance
 from dfs.metaserver.apply.files.uploads import check_version, named_file, new_id
 from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
@@ -29,6 +29,7 @@ from dfs.protocol.values import (
     check_name,
     check_properties,
     for_other_bytes,
+    time_of,
     with_checksums,
     without_tags,
 )
@@ -152,6 +153,8 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
         raise PreconditionFailed(f"somebody else changed the properties of {quoted(command.name)}")
 
     new = evolve(file, properties=_with_checksums(state, command.properties, file.properties))
+    if file.name.endswith("/") and command.version_id is None and _sets_time(file.properties, command.properties):
+        folder_times.marker_stored(state, file.name, new.properties)
     if state.has_level(LEVEL_5) and without_tags(new.properties) != without_tags(file.properties):
         if command.version_id is not None:
             raise BadRequest("only the tags of a version can be changed")
@@ -163,6 +166,13 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
     present = state.named_file(new.name)
     due.changed(state, new.name, present[1] if present else None)
     return describe(file_id, new, True)
+
+
+def _sets_time(former: Properties | None, new: Properties | None) -> bool:
+    """Whether new properties are meant to set the time.  `rsync` sets a folder's former time again after it has changed
+    its names, and so changes no property.
+    """
+    return new == former or time_of(new or Properties()) != time_of(former or Properties())
 
 
 def _cause_of_tags(former: Properties | None, new: Properties | None) -> Cause:

@@ -27,10 +27,17 @@ def configure(state: Transaction, command: commands.ConfigureMirror) -> m.Mirror
     if command.target is not None:
         if new is None and command.target.is_encrypted != former.is_encrypted:
             raise BadRequest(f"the encryption of the mirror {name} cannot be turned on or off", "add another mirror")
+        if new is None and command.target.is_repository != former.is_repository:  # dfs 0.8.0 drops the key file
+            raise BadRequest(f"the format of the backup {name} cannot be changed", "use the newest `dfs` command")
         details = evolve(details, target=command.target, machine=command.machine, edition=state.stamp())
         if former.target is not None and _place_of(former.target) != _place_of(command.target):
             details = evolve(
-                details, disk=m.RemovableState.UNKNOWN, test=None, accepts_no_history=False, shares_disk=False
+                details,
+                disk=m.RemovableState.UNKNOWN,
+                test=None,
+                accepts_no_history=False,
+                shares_disk=False,
+                history=None,
             )
         record = evolve(record, secrets=command.secrets)
     state.put(MIRROR_TARGETS, name, evolve(record, details=details))
@@ -72,6 +79,7 @@ def note(state: Transaction, command: m.NoteMirror) -> m.Done:
         accepts_plain=details.accepts_plain or command.accepts_plain,
         accepts_no_history=details.accepts_no_history or command.accepts_no_history,
         shares_disk=details.shares_disk if command.shares_disk is None else command.shares_disk,
+        history=details.history if command.history is None else command.history,
     )
     state.put(MIRROR_TARGETS, mirror.name, evolve(record, details=details))
     return m.Done()

@@ -65,12 +65,15 @@ def cover(state: Transaction, name: str, folder: str) -> None:
         state.put(MIRROR_WORK, name, folder, MirrorWork(work.stamp, work.wall_ms, is_covered=True))
 
 
-def finish(state: Transaction, name: str, folder: str, has_refused: bool = False) -> bool:
-    """Record that a mirror's round in a bucket is finished.  Returns whether work is left there."""
+def finish(state: Transaction, name: str, folder: str, has_trouble: bool = False) -> bool:
+    """Record that a mirror's round in a bucket is finished.  Returns whether work is left there.
+
+    :param has_trouble: names were refused, or deletes are held.  So the bucket stays listed.
+    """
     work = state.get(MIRROR_WORK, name, folder)
     if work is not None and work.has_changed:
         left = MirrorWork(work.next_stamp, work.next_ms) if work.is_covered else work
-    elif has_refused:
+    elif has_trouble:
         left = MirrorWork(0, 0)
     else:
         state.put(MIRROR_WORK, name, folder, None)

@@ -174,7 +174,10 @@ def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror
     elif step is MirrorStep.FINISH:
         _release(state, mirror, mirror.position)
         mirror = evolve(mirror, position=mirror.round, position_ms=mirror.round_ms, round=0, round_ms=0, held_at=0)
-        mirror = evolve(mirror, confirmed=NEVER if mirror.confirmed == NEVER else 0)  # it held for this round only
+        if command.report and command.report.held_deletes:  # only a repository's round ends so
+            mirror = evolve(mirror, held_at=mirror.position)
+        elif mirror.confirmed != NEVER:
+            mirror = evolve(mirror, confirmed=0)  # it held for this round only
     elif step is MirrorStep.WAIT:
         mirror = evolve(mirror, doubted=RESTORED)
     elif step is MirrorStep.DOUBT:

@@ -10,14 +10,27 @@ from attrs import evolve
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CopyFiles
-from dfs.metaserver.apply.files import drafts, due, feed, following, locks, past, provenance, quota, settings, versions
+from dfs.metaserver.apply.files import (
+    drafts,
+    due,
+    feed,
+    folder_times,
+    following,
+    locks,
+    past,
+    provenance,
+    quota,
+    settings,
+    versions,
+)
 from dfs.metaserver.tables import expiry
 from dfs.metaserver.tables.clock import DAY_MS
 from dfs.metaserver.tables.records import KEPT, NEVER, FileRecord, FileState, History, Holder
-from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, EXPIRY, NAMES
+from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, EXPIRY, LOCK_HOLDERS, NAMES
 from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
 from dfs.protocol.errors import Fenced
 from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_11
+from dfs.protocol.messages.claims import FIRST_HOLDER
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Cause, ChangeKind, Version
 from dfs.protocol.tally import Effect
@@ -27,16 +40,21 @@ COPY_STEP = 32  # names.  Each may cost a seek, during which the member serves n
 
 
 def is_fenced(state: Transaction, fence: int | None) -> bool:
-    """Whether a change is fenced off: its fencing token, the id of a file, names one that was deleted or replaced."""
-    if not fence:
+    """Whether a change is fenced off: its fencing token is the id of a file that was deleted or replaced, or that of a
+    holder of locks that was removed.
+    """
+    if not fence or (fence >= FIRST_HOLDER and state.has(LOCK_HOLDERS, fence)):
         return False
     return (file := state.file(fence)) is None or file.state is not FileState.LIVE
 
 
 def check_fence(state: Transaction, fence: int) -> None:
-    """Raises Fenced if the writer's fence file was deleted or replaced."""
-    if is_fenced(state, fence):
-        raise Fenced("the file that allowed this writer to make changes was deleted or replaced")
+    """Raises Fenced if a change with this fencing token is fenced off."""
+    if not is_fenced(state, fence):
+        return
+    if fence >= FIRST_HOLDER:
+        raise Fenced("the change was made under a lock that this mount has lost")
+    raise Fenced("the file that allowed this writer to make changes was deleted or replaced")
 
 
 def link(
@@ -76,6 +94,10 @@ def link(
     if state.has_level(LEVEL_5):
         file = drafts.begin(state, versions.begin(state, file, coming))
     settings.name_came(state, file.name)
+    if former is None and cause is not Cause.PROPERTIES:
+        folder_times.name_came(state, file.name)
+    if file.name.endswith("/") and cause is not Cause.PROPERTIES:
+        folder_times.marker_stored(state, file.name, file.properties)
     state.effects.append(Effect.OTHER if file.name.endswith("/") else Effect.FILE_STORED)
     return _give_name(state, file_id, file, checks_quota and not is_restoring, _unless_imported(cause, coming))
 
@@ -90,9 +112,13 @@ def unlink(state: Transaction, file_id: int, file: FileRecord, coming: Provenanc
     return vacate(state, file.name, file, coming)
 
 
-def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, checks_quota: bool) -> FileRecord:
+def relink(
+    state: Transaction, file_id: int, file: FileRecord, new: FileRecord, checks_quota: bool, fits: bool = False
+) -> FileRecord:
     """Link an existing file id again with the record ``new``: for a rename, a change of properties, or a restore.
     Returns the record as stored.  A draft stays one only through a change of properties.
+
+    :param fits: the caller has checked the quota, also for the version that a rename leaves.
     """
     is_live = file.state is FileState.LIVE
     stays_draft = is_live and new.name == file.name and drafts.can_be_superseded(file)
@@ -117,7 +143,7 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
     if is_live:
         cause = Cause.PROPERTIES if new.name == file.name else Cause.COPY
     new = link(state, file_id, _changed(state, new, state.wall_ms()), checks_quota, cause=cause)
-    if is_version and is_live and new.size:
+    if is_version and is_live and new.size and not fits:
         quota.check(state, new.name, 0)  # it counts twice now
     if not is_live:
         following.restored(state, file_id, new)
@@ -134,11 +160,14 @@ def vacate(state: Transaction, name: str, file: FileRecord | None, coming: Prove
     feed.note(state, name, ChangeKind.DELETED, marker.version_id, None, cause)
     due.changed(state, name, None)
     settings.name_left(state, name)
+    if file is not None:
+        folder_times.name_left(state, name)
     return marker
 
 
 def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) -> Version:
     """Remove one version.  If the newest one left is a file, it gets the name again.  Raises FileNotFound, Locked."""
+    had_file = state.name(name) is not None
     erased = versions.find(state, name, version_id)
     file = None if erased.info is None else state.file(erased.info.file_id)
     if file is not None:
@@ -156,7 +185,11 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
     if state.name(name) is None:
         if (newest := versions.newest_file(state, name)) is None:
             settings.name_left(state, name)
+            if had_file:
+                folder_times.name_left(state, name)
         else:
+            if not had_file:
+                folder_times.name_came(state, name)
             file_id, file = newest
             kept = _inherited_history(file, past.leave_stand_in(state, file_id, file, False)) or History()
             kept = evolve(kept, version_id=file.past.version_id, deadline_ms=file.past.deadline_ms)
@@ -181,6 +214,7 @@ def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
     """
     locks.check(state, file, False)
     _remove_name(state, file)
+    folder_times.name_left(state, file.name)
     content = evolve(file, name=name, ends_ms=KEPT)
     state.put_file(file_id, content)
     walks.stored(state, file_id, content, has_new_chunks=True)

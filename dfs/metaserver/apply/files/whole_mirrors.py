@@ -5,8 +5,14 @@ Each bucket has a Mirror of its own, which follows the rules of mirrors.py.  It 
 and ends when a round has finished and the bucket is gone.  The whole mirror's own record takes no snapshot.  It says
 who runs it, whether it waits, and when the users were saved.
 
-No command touches more than NAMES_PER_ENTRY buckets.
+A mirror to a repository needs one moment of all buckets.  So the beginning of its round takes the buckets' snapshots,
+and its end says that the target has them all.  Any other mirror asks for such snapshots by a RENEW.
+
+No command changes more than NAMES_PER_ENTRY buckets.
 """
+
+from collections.abc import Iterator
+from itertools import islice
 
 from attrs import evolve
 
@@ -14,11 +20,20 @@ from dfs.metaserver.apply.files import feed, mirror_work, mirrors, quota
 from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
 from dfs.metaserver.tables.mirrors import MAX_SUMMED, bucket_title, is_current
 from dfs.metaserver.tables.records import NEVER, WholeRecord
-from dfs.metaserver.tables.schema import MIRROR_BUCKETS, MIRROR_TROUBLES, MIRROR_WORK, MIRRORS, USAGE, WHOLE_MIRRORS
+from dfs.metaserver.tables.schema import (
+    MIRROR_BUCKETS,
+    MIRROR_TARGETS,
+    MIRROR_TROUBLES,
+    MIRROR_WORK,
+    MIRRORS,
+    USAGE,
+    WHOLE_MIRRORS,
+)
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PreconditionFailed
+from dfs.protocol.levels import LEVEL_11
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, MAX_WHOLE_MIRRORS, RESTORED, Mirror, MirrorStep, waiting
 from dfs.protocol.values import check_name
 
@@ -146,21 +161,83 @@ def _begin_anew(state: Transaction, whole: Mirror) -> Mirror:
 def _move_whole(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mirror:
     name = whole.name
     step = command.step
-    if step in (MirrorStep.BEGIN, MirrorStep.RENEW):
+    target = state.get(MIRROR_TARGETS, name)
+    is_repository = target is not None and target.details.is_repository
+    if step in (MirrorStep.BEGIN, MirrorStep.RENEW) and is_repository:
+        whole = _take_moment(state, evolve(whole, runner=command.runner), command)
+    elif step in (MirrorStep.BEGIN, MirrorStep.RENEW):
         _list_buckets(state, name)
         mirror_work.cover(state, name, ALL_BUCKETS)
         whole = evolve(whole, runner=command.runner, round=state.stamp(), round_ms=state.wall_ms())
+        if step is MirrorStep.RENEW and state.has_level(LEVEL_11):
+            _begin_buckets(state, whole, command)
     elif step is MirrorStep.FINISH:
         if command.runner != whole.runner or not whole.round:
             raise mirrors.taken_over(name)
         mirror_work.finish(state, name, ALL_BUCKETS)
         state.put(WHOLE_MIRRORS, name, evolve(_record(state, name), saved=whole.round))
-        if whole.position or _has_copied_all(state, whole):
+        if whole.position or is_repository or _has_copied_all(state, whole):
             whole = evolve(whole, position=whole.round, position_ms=whole.round_ms)
         whole = evolve(whole, round=0, round_ms=0)
     elif step is MirrorStep.DOUBT:
         _list_again(state, name)
     return evolve(whole, report=command.report or whole.report)
+
+
+def _take_moment(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mirror:
+    """Give a round one moment of all buckets.  A BEGIN goes on with that of an unfinished round, if there is one.
+
+    A bucket that has not changed since its snapshot still shows the present, so only the others get a new one.  If they
+    are too many for one command, the mirror's ``round`` is 0, and the runner repeats the step.
+    """
+    name = whole.name
+    if command.step is MirrorStep.BEGIN and whole.round and _record(state, name).is_listed:
+        return whole
+    _list_buckets(state, name)
+
+    outdated = list(islice(_outdated_buckets(state, whole), NAMES_PER_ENTRY + 1))
+    for folder in outdated[:NAMES_PER_ENTRY]:
+        bucket = evolve(_bucket(state, whole, folder), runner=whole.runner)
+        step = MirrorStep.RENEW if bucket.round else MirrorStep.BEGIN
+        bucket = mirrors.stepped(state, bucket, evolve(command, folder=folder, step=step, report=None))
+        state.put(MIRROR_BUCKETS, name, folder, bucket)
+        mirror_work.cover(state, name, folder)
+    if len(outdated) > NAMES_PER_ENTRY or not _record(state, name).is_listed:
+        return evolve(whole, round=0, round_ms=0)
+    mirror_work.cover(state, name, ALL_BUCKETS)
+    return evolve(whole, round=state.stamp(), round_ms=state.wall_ms())
+
+
+def _begin_buckets(state: Transaction, whole: Mirror, command: m.MoveMirror) -> None:
+    """Begin a round in each changed bucket that has none, so that their snapshots have one stamp.  Of too many buckets,
+    none gets one.
+    """
+    name = whole.name
+    folders = [folder for _, folder in state.keys(MIRROR_WORK, NAMES_PER_ENTRY, name, "")]
+    if len(folders) == NAMES_PER_ENTRY or not _record(state, name).is_listed:
+        return
+    for folder in folders:
+        work = state.get(MIRROR_WORK, name, folder)
+        if folder == ALL_BUCKETS or work is None or not work.has_changed:
+            continue
+        bucket = _bucket(state, whole, folder)
+        if not (bucket.round or bucket.report.problem):
+            bucket = mirrors.stepped(state, bucket, evolve(command, folder=folder, step=MirrorStep.BEGIN, report=None))
+            state.put(MIRROR_BUCKETS, name, folder, bucket)
+            mirror_work.cover(state, name, folder)
+
+
+def _outdated_buckets(state: Transaction, whole: Mirror) -> Iterator[str]:
+    """The buckets with work that have no snapshot of the present."""
+    name = whole.name
+    after: tuple[str, ...] = ()
+    while keys := state.keys(MIRROR_WORK, NAMES_PER_ENTRY, name, "", after=after):
+        for _, folder in keys:
+            work = state.get(MIRROR_WORK, name, folder)
+            assert work is not None
+            if folder != ALL_BUCKETS and (work.has_changed or not work.is_covered):
+                yield folder
+        after = keys[-1]
 
 
 def _list_again(state: Transaction, name: str) -> None:
@@ -249,7 +326,7 @@ def _move_bucket(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mi
     elif command.step is MirrorStep.DOUBT:
         mirror_work.add(state, name, folder)
     elif command.step is MirrorStep.FINISH:
-        has_work = mirror_work.finish(state, name, folder, has_refused=report.refused > 0)
+        has_work = mirror_work.finish(state, name, folder, has_trouble=report.refused + report.held_deletes > 0)
         if not has_work and not quota.usage(state, folder).files and bucket.confirmed != NEVER:
             _forget(state, name, folder)
     elif bucket.round != before.round:

@@ -217,6 +217,15 @@ class TogetherTests(SynchronousTestCase):
         self.assertEqual(self.bench.do(command), answer)
         self.assertEqual(self.bench.machine.head.garbage, 2)
 
+    def test_deleted_by_version(self) -> None:
+        """A file of a batch stays if its name has another version than the one given."""
+        a, _, c = (self.bench.store_file(name) for name in "abc")
+        files = tuple(GetFile(name, None) for name in "abc")
+        answer = self.bench.do(DeleteFiles(self.bench.operation(), files, versions=(a.file_id, a.file_id)))
+        assert isinstance(answer, FilesDeleted)
+        self.assertEqual([each.info for each in answer.outcomes], [a, None, c])
+        self.assertEqual(self.bench.machine.head.files, 1)
+
     def test_open(self) -> None:
         """Files are opened by name or id with their only chunk; one that is not there stands for itself (S42)."""
         self.bench.store_file("one")

@@ -79,7 +79,8 @@ class RenameTests(FolderCase):
         self.assertRaises(errors.Busy, self.do, m.RenameFolder, "b/", "c/", False)
         self.bench.machine.apply([self.bench.entry(c.ContinueRename(begun.number)) for _ in range(3)])
         self.assertEqual(self.names(), ["a/2", "b/", "b/1", "b/2", "b/3", "b/4"])
-        self.assertEqual(folders.rename_progress(self.tables, "a/", begun.number), m.FolderRename(0, 4, 3 * CHUNK, 1))
+        progress = folders.rename_of(self.tables, "a/", begun.number).progress
+        self.assertEqual(progress, m.FolderRename(0, 4, 3 * CHUNK, 1))
         self.assertEqual(folders.running_renames(self.tables), [])
 
     def test_exclusive(self):

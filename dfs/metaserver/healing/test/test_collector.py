@@ -234,6 +234,33 @@ class CollectorTests(SynchronousTestCase):
             self.turn(float(now))
         self.assertEqual(self.requests, 3)
 
+    def test_more_files_than_the_queue_takes(self) -> None:
+        """The rest does not wait for the next regular sweep, and the collector is busy until all have gone."""
+        self.patch(collector, "MAX_FILES", 2)
+        self.patch(collector, "MAX_WAITING", 5)
+        self.turn()
+        for name in "abcdefghijkl":
+            info = self.bench.store_file(name, 1)
+            self.delete(name)
+            self.collector.ended(info.file_id)
+        for _ in range(100):
+            self.assertTrue(self.collector.busy() or not self.left())
+            if request := self.collector.request(1.0):
+                self.collector.receive(collector.answer(self.bench.machine.store, request), 1.0)
+            for order in self.collector.plan(1.0, ALL):
+                self.collector.result(order.job, True)
+            self.propose()
+        self.assertEqual((self.left(), self.collector.busy(), self.collector.request(1.0)), ([], 0, None))
+
+    def test_missed_events(self) -> None:
+        """A file whose end was not told does not wait for the next regular sweep either."""
+        self.turn()
+        self.bench.store_file("a", 1)
+        self.delete("a")
+        self.collector.events_missed()
+        self.assertTrue(self.collector.busy())
+        self.assertEqual(len(self.turn(1.0)), 3)
+
     def test_event_is_enough(self) -> None:
         """A file that ended is taken up at once, without waiting for the sweep."""
         self.turn()

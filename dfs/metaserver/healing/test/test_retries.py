@@ -290,12 +290,39 @@ class DrainTests(SynchronousTestCase):
 
 class BalanceTests(MoveCase):
     def test_fat_and_lean(self) -> None:
-        """Nodes are overfull above the mean and the threshold, underfull below the mean, by what is recorded at
-        them."""
+        """An overfull node gives to those below the mean, and all above the mean give to a new disk."""
         balance = Balance([Load(1, 100, 90), Load(2, 100, 50), Load(3, 100, 40), Load(4, 0, 0)], 200)
-        self.assertEqual((set(balance.overfull), set(balance.underfull), balance.left_bytes), ({1}, {2, 3}, 30))
+        self.assertEqual((balance.targets, balance.left_bytes), ({1: {2, 3}}, 30))
         balance = Balance([Load(node, 1000, 500 * (node < 13)) for node in range(1, 14)], 50)
-        self.assertEqual((set(balance.overfull), set(balance.underfull)), (set(range(1, 13)), {13}))
+        self.assertEqual(balance.targets, {node: {13} for node in range(1, 13)})
+
+    def test_threshold_is_exact(self) -> None:
+        """Nodes move chunks as soon as one is farther from the mean than the threshold, above it or below it."""
+        for held, targets in ((10, {}), (-10, {}), (12, {1: {2, 3}}), (-12, {2: {1}, 3: {1}})):
+            loads = [Load(1, 10_000, 500 + held), Load(2, 10_000, 500 - held // 2), Load(3, 10_000, 500 - held // 2)]
+            self.assertEqual(Balance(loads, 1).targets, targets)
+
+    def test_new_disk_fills_from_its_machine(self) -> None:
+        """Each of three machines has a copy.  The disk beside the new one gives, although it is below the mean and the
+        other machines are overfull."""
+        disks = {1: ("a", 50), 2: ("b", 80), 3: ("c", 80), 4: ("a", 30)}
+        for node, (machine, _) in disks.items():
+            self.planner.node(evolve(view(node), rack=machine))
+        self.planner.balance = Balance([Load(node, 100, held, at) for node, (at, held) in disks.items()], 50)
+        self.found((1, 2, 3), 1)
+        self.assertEqual([(copy.urgency, copy.target) for copy in self.plan()], [(Need.BALANCE, 4)])
+
+    def test_budget(self) -> None:
+        """A node gives no more than its surplus in one scan, although its recorded bytes have not fallen yet."""
+        loads = [Load(node, 100 * MIB, 50 * MIB + {1: 2 * MIB, 4: -2 * MIB}.get(node, 0)) for node in range(1, 7)]
+        moved = 0
+        for index in range(1, 6):
+            self.planner.rebalance(Balance(loads, 1), 0.0)
+            self.found((1, 2, 3), index)
+            for copy in self.plan():
+                moved += copy.chunk.length
+                self.planner.result(copy.job, True, 0.0)
+        self.assertEqual(moved, 2 * MIB)
 
     def test_moves_from_fat_to_lean(self) -> None:
         """A chunk of a overfull node is copied to a underfull one; one that already has too many is not."""

@@ -14,7 +14,7 @@ from dfs.protocol.messages.too_large import LISTS
 MANUAL = Path(dfs.__file__).parent.parent / "doc" / "limits.md"
 SETTINGS = ("users", "permits", "sign_on", "folders", "history", "events", "notify", "mirrors", "mirror_targets")
 """The modules with the requests by which users change settings."""
-FILLED_BY_DFS = {"User.allowed", "User.denied", "Person.conditions"}
+FILLED_BY_DFS = {"User.allowed", "User.denied", "Person.conditions", "BackupHistory.listed"}
 
 
 def lists(kind, field=""):
