@@ -34,6 +34,7 @@ from dfs.client.threaded.reactor_thread import Finder, ThreadClient, ThreadFile,
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.values import When
+from dfs.runtime.concurrency import next_or
 
 ITEMS_PER_BATCH = 1000  # items of a list that come over from the other thread at once
 CALLBACKS = ("progress", "found", "told", "watch", "missed", "gap", "ready", "on_tested")
@@ -250,7 +251,7 @@ def _on_loop[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -
 
 async def _pieces[T](loop: asyncio.AbstractEventLoop, source: AsyncIterator[T]) -> AsyncIterator[T]:
     async def following() -> T | None:
-        return await anext(source, None)
+        return await next_or(source, None)
 
     while (piece := await _on_loop(loop, following())) is not None:
         yield piece

@@ -28,14 +28,17 @@ from dfs.client.names import check_name
 from dfs.client.progress import Observer
 from dfs.client.results import ImportResult, Mismatch, SyncResult
 from dfs.client.upload.sources import ISource
+from dfs.client.watched_names import WatchedNames
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
+from dfs.protocol.messages import GetFile
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import When
 from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.real import real_runtime
+lazy from dfs.client.claims import Claims
 lazy from dfs.client.importing import calls as import_calls
 lazy from dfs.client.sync import calls as sync_calls
 
@@ -181,6 +184,36 @@ def known_meta(client: Client) -> tuple[str, ...]:
 def move_meta(client: Client, addresses: Iterable[str]) -> None:
     """Make a client look for the metadata servers at these addresses, in place of those that it was connected with."""
     client._context.caller.members_moved(addresses)
+
+
+def claims_of(client: Client) -> Claims:
+    """For a mount: a new set of claims, which uses this client's connections."""
+    return Claims(client._context)
+
+
+def watched_names_of(client: Client, root: str) -> WatchedNames:
+    """For a mount: a new position in the changes below a folder, which uses this client's connections."""
+    return WatchedNames(client._context, root)
+
+
+def fenced_by_holder(client: Client, holder: int) -> Client:
+    """For a mount: a client whose changes are refused once this holder of locks is removed.  Recipes are left to the
+    given client, because they are stored later, and describe only what was acknowledged.
+    """
+    fenced = client.fenced_by(holder)
+    fenced._recipes = client._recipes
+    fenced._merges = client._merges
+    return fenced
+
+
+async def delete_in_batch(client: Client, name: str, version: int) -> None:
+    """For a mount: delete this version of a name, in one entry of the log with the other deletes under way.  Raises as
+    ``client.delete`` does.
+    """
+    if await client.takes_drafts(name):  # the same feature level has brought both
+        await client._requests.delete(GetFile(name, None), version)
+    else:
+        await client.delete(name, if_version=version)
 
 
 def use_disk_keys(client: Client, keys: DiskKeys | None) -> None:

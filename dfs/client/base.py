@@ -60,7 +60,7 @@ from dfs.disk.interfaces import IDisk, IMachine
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
-from dfs.protocol.errors import FileNotFound, NoSpace
+from dfs.protocol.errors import FileNotFound, NoSpace, UnknownRequest
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     ChunkInfo,
@@ -72,7 +72,9 @@ from dfs.protocol.messages import (
     Facts,
     FileInfo,
     FilePage,
+    FreeSpace,
     GetFile,
+    GetFreeSpace,
     GetStatus,
     ListFiles,
     ListTrash,
@@ -335,6 +337,17 @@ class BaseClient:
     async def may_share(self, source: FileInfo, offset: int, length: int, target: str, replication: int | None) -> bool:
         """For the mount: whether a shared range of a file is as safe in ``target`` as one that is stored again."""
         return await is_as_safe_shared(self._context, source, offset, length, target, replication)
+
+    async def free_space(self, name: str, replication: int | None = None, wanted: int = 0) -> FreeSpace:
+        """For the mount: how many bytes of new files fit in the top folder of a name, apart from its quota."""
+        try:
+            return await self._context.ask(GetFreeSpace(name, replication or 0, wanted), FreeSpace)
+        except UnknownRequest:  # the leader is of 0.8.0, so the disks' own figures must do
+            copies, _ = await self._context.policies.copies(name, replication)
+            disks = (await self.status()).chunk_servers
+            copies = max(1, min(copies, len(disks)))
+            free = sum(each.free for each in disks) // copies
+            return FreeSpace(free + sum(each.used for each in disks) // copies, free, is_known=False)
 
     async def takes_drafts(self, name: str) -> bool:
         """For the mount: whether the cluster knows drafts.  Servers of 0.8.0 keep each store as an ordinary version."""
@@ -758,6 +771,7 @@ def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, option
         options.hedge_after,
         AnyMember(caller) if options.any_member else None,
         search=LoginSearch(login, is_over=login is not None or not is_real),
+        machine=machine,
         local_files=LocalFiles(runtime, machine, options.hedge_after) if machine else None,
         shared_memory=SharedMemory(runtime.reactor, machine, in_flight) if machine else None,
     )

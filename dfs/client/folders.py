@@ -146,8 +146,6 @@ class Folders:
         """List one page: at most ``limit`` files and folders whose names are greater than ``after``.  Folder markers
         are among the files.  Only the last page is shorter.  A server with slow tables ends its pages early, and those
         are joined.
-
-        Only the last page is shorter.  A server with slow tables ends its pages early, and those are joined.
         """
         token = after.encode()
         if delimiter and after.startswith(prefix) and (cut := after.find(delimiter, len(prefix))) >= 0:
@@ -156,7 +154,8 @@ class Folders:
         while True:
             left = limit - len(page.files) - len(page.folders)
             part = await self._context.read(ListFiles(prefix, page.token, left, delimiter, properties=True), FilePage)
-            page = FilePage(page.files + part.files, part.token, page.folders + part.folders)
+            changed_ms = page.changed_ms or part.changed_ms
+            page = FilePage(page.files + part.files, part.token, page.folders + part.folders, changed_ms)
             if not part.token or len(part.files) + len(part.folders) >= left:
                 return page
 
@@ -235,12 +234,13 @@ class Folders:
         Rename a folder by moving its files, 256 in each step.  Once this has begun the cluster finishes it, even
         without this client.
 
-        A file is ``left`` where its new name is taken (unless ``replace``) or too long, or a quota forbids it.
+        If the target is missing or empty, all files move or none, and readers of the two folders wait meanwhile.
+        Otherwise a file is ``left`` if its new name is taken (unless ``replace``) or too long, or a quota forbids it.
         A top folder takes its settings along, if the target is a top folder that holds nothing.
         With ``exclusive`` the target must be missing or empty, so only one of several renames to it succeeds.
         Public access to the folder ends, and the rights of users keep the old name (:meth:`right_holders`).
-        Raises FileNotFound, FolderNotEmpty, and Forbidden for a bucket that would lose its Deny or its public access
-        block.
+        Raises FileNotFound, FolderNotEmpty, QuotaExceeded, BadRequest for a name that would be too long, and Forbidden
+        for a bucket that would lose its Deny or its public access block.
         """
         check_name(folder)
         check_name(target)

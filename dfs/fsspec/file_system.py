@@ -625,7 +625,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 raise
             return False  # a user may have the rights on each file, and lack those on the whole folder
         if result.left:
-            raise OSError(f"{result.left} files stay in {source!r}: a quota is full or their new names are too long")
+            raise OSError(f"{result.left} files stay in {source!r}: their new names were taken meanwhile")
         return True
 
     def _delete(self, names: Iterable[str], missing_ok: bool = True) -> None:

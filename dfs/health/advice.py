@@ -36,7 +36,7 @@ from dfs.runtime.units import format_size
 MAX_COMMANDS = 5
 MAX_DISKS = 8  # that one piece of advice names
 LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are likely to stay in memory.
-SECOND_LOGIN = "second.login"  # as doc/backups.md calls it
+SECOND_LOGIN = "second.login"  # as doc/internals/plain-copies.md calls it
 GROWTH_PAGE = "#/growth"
 COUNTS_AGAIN = "dfs uses the data there again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
@@ -108,7 +108,9 @@ CURES = {
     ProblemKind.HEARTBEAT_FAILS: MEND_TARGET,
     ProblemKind.FAILED_START: Advice("Remove that cause.", TRIES_AGAIN),
     ProblemKind.READ_ONLY_MOUNT: MOUNT_WRITABLE,
-    ProblemKind.MIRROR: Advice("See the progress and the error of each mirror.", commands=(("dfs", "mirror", "list"),)),
+    ProblemKind.MIRROR: Advice(
+        "See the progress and the error of each mirror.", commands=(("dfs", "mirror", "list"),), link="#/backup"
+    ),
     ProblemKind.EVENTS_LATE: Advice(
         "See why the receiver does not take the events.",
         "Events wait for up to seven days, or 200,000 changes of a bucket.",
@@ -503,18 +505,23 @@ def find_names(layout: Layout) -> str:
     return "only `dfs rebuild` finds the files again"
 
 
-def after_all_members(layout: Layout, backups: int, backups_left: int) -> str:
+def after_all_members(layout: Layout, backups: int, backups_left: int, mirror: str = "") -> str:
     """Describe what could be recovered if all metadata servers were lost, but not all disks.
 
     :param backups: the number of metadata backups; ``backups_left`` of them could still be read.
+    :param mirror: the name of a backup that has the users and the settings, or "".
     """
     lost = "Users, keys and settings would be lost"
+    if mirror:
+        lost = f"Users, keys and settings would have to be restored from the backup {mirror}"
     if layout.starter is not Starter.SERVE:
         return f"{lost}; {find_names(layout)}."
     if backups_left:
         return (
             f"{recovery(layout)} would restore names, users, keys and settings from their backup, and add newer files."
         )
+    if mirror:
+        return f"{recovery(layout)} would find the remaining files again. {lost}."
     why = "their backups would be lost too" if backups else "they have no backup yet; `dfs meta backup` makes one"
     return f"{recovery(layout)} would find the remaining files again. {lost}, because {why}."
 
@@ -923,7 +930,25 @@ def precautions(facts: Facts) -> list[Advice]:
     if facts.notifies_nobody:
         reason = "Nobody is told when a disk dies. To get a message, run `dfs notify add URL`."
         todo.append(Advice("Set up notifications.", reason, link="#/notifications"))
+    todo += _former_backups(facts)
     return [*_better_scheme(facts), *todo, *_faster_metadata(facts), *_superseded_metadata(facts)]
+
+
+def _former_backups(facts: Facts) -> list[Advice]:
+    """The advice to replace the encrypted mirrors by repositories."""
+    mirrors = [each for each in facts.mirrors if each.is_encrypted and not each.is_repository]
+    if not mirrors:
+        return []
+    reason = (
+        "The format of dfs 0.8.0 shows the names of your files, and a later release will only restore it. "
+        "Add a backup on an empty disk or in a new bucket. Once that is current, remove the former one."
+    )
+    names = [each.name for each in mirrors]
+    settings = dict.fromkeys(each.settings_flags for each in mirrors[:MAX_COMMANDS])
+    additions = [("dfs", "mirror", "add", "NAME", "--all", "--to", "TARGET", *flags) for flags in settings]
+    removals = [("dfs", "mirror", "remove", name) for name in names[:MAX_COMMANDS]]
+    text = f"Replace the backup{'s' * (len(names) > 1)} {listed(names)}."
+    return [Advice(text, reason, (*additions, *removals), "#/backup")]
 
 
 def _superseded_metadata(facts: Facts) -> list[Advice]:

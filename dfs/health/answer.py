@@ -163,6 +163,7 @@ class Capacity:
     :ivar lowers_quorum: ``quorum`` falls to the number of disks that are neither dead nor stopped.
     :ivar fits_in_all: like ``fits``, with the files that would get fewer copies because the smaller disks are full.
     :ivar machine_safe: how much of that would survive the loss of any one machine.  None with only one machine.
+    :ivar trash: the stored bytes of the trash, which gives way to new files.  The other figures leave it out.
     """
 
     scheme: Scheme
@@ -174,6 +175,7 @@ class Capacity:
     lowers_quorum: bool = False
     fits_in_all: int = 0
     machine_safe: int | None = None
+    trash: int = 0
 
     @property
     def full_in(self) -> float | None:

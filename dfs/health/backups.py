@@ -22,6 +22,8 @@ def progress_of(mirror: MirrorStatus) -> Finding:
     lag = format_duration(mirror.lag_seconds)
     if mirror.shares_disk:
         return Finding("no backup", True)
+    if mirror.held_deletes:
+        return Finding("waiting for a confirmation", True)
     if mirror.state == "behind":
         return Finding(f"{lag} behind", True)
     if mirror.problem and mirror.disk != "absent":  # the target may be gone, with all its files

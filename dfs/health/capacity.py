@@ -12,11 +12,11 @@ from dfs.health.words import joined, rounded
 from dfs.protocol.messages import ProblemKind, SpaceSample
 from dfs.protocol.redundancy import (
     NO_LESS,
-    PACKING_EFFICIENCY,
     Scheme,
-    capacity_for,
+    capacity_until_full,
     current_capacity,
     machines_survived,
+    scheme_on,
 )
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime.units import format_size
@@ -41,8 +41,8 @@ def free_space(facts: Facts) -> Capacity:
     layout = facts.layout
     working = [disk for disk in layout.disks if disk.is_working]
     expected = sum(not disk.is_leaving and not (disk.is_lost and layout.successor(disk)) for disk in layout.disks)
-    scheme = _on(facts.scheme, expected)
-    written = _on(facts.scheme, len(working))
+    scheme = scheme_on(facts.scheme, expected)
+    written = scheme_on(facts.scheme, len(working))
     has_free_space = written.parity >= scheme.parity and can_upload(facts) is not False
 
     with_ample_space = [disk for disk in working if not disk.is_nearly_full]
@@ -53,43 +53,27 @@ def free_space(facts: Facts) -> Capacity:
     growth = growth_rate(samples_until_now(facts))
     fits = fitting(written, working) if has_free_space else 0
     lowers_quorum = facts.safety is not None and facts.safety.lowers_quorum
-    in_all, safe = _until_full(written, working, facts.write_quorum) if has_free_space else (0, 0)
+    free = [(disk.host, disk.drive, disk.free) for disk in working]
+    in_all, safe = capacity_until_full(written, free, facts.write_quorum) if has_free_space else (0, 0)
     if fits >= NO_LESS * in_all:  # two figures that differ only by the last chunks would confuse
         in_all = fits
     machine_safe = min(safe, in_all) if len(layout.machines) > 1 else None
+    trash = facts.space.trash if facts.space and has_free_space else 0
     return Capacity(
-        scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum, in_all, machine_safe
+        scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum, in_all, machine_safe, trash
     )
 
 
-def _until_full(scheme: Scheme, disks: Sequence[Disk], quorum: int) -> tuple[int, int]:
-    """Estimate the bytes that fit until uploads are refused, and how many of them would survive the loss of a machine.
-
-    The disks fill in stages.  After each, too few have space for its scheme, and the next has fewer copies.
-    """
-    sharing = Counter(disk.drive for disk in disks)
-    free = {disk: disk.free // sharing[disk.drive] for disk in disks if disk.free}
-    in_all = safe = 0
-    for _ in range(scheme.pieces):
-        if not free or len(free) < min(quorum, len(disks)):
-            break
-
-        scheme = _on(scheme, len(free))
-        machines: dict[str, list[int]] = {}
-        for disk, length in free.items():
-            machines.setdefault(disk.host, []).append(length)
-        stage = capacity_for(scheme, list(machines.values()), scheme.pieces)
-        if safe == in_all:
-            safe += capacity_for(scheme, list(machines.values()), scheme.parity)
-        in_all += stage
-
-        taken = int(stage / PACKING_EFFICIENCY / scheme.data)  # of a disk that has a piece of every chunk
-        free = {disk: length - taken for disk, length in free.items() if length - taken >= CHUNK_SIZE}
-    return in_all, safe
-
-
 def room_sentences(capacity: Capacity) -> str:
-    """Say what ``fits`` leaves out: how much fits with fewer copies, and how much survives the loss of a machine."""
+    """Say what ``fits`` leaves out: how much fits with fewer copies, how much the trash adds, and how much survives the
+    loss of a machine.
+    """
+    is_much = capacity.trash > max(CHUNK_SIZE, capacity.fits // 10)
+    from_trash = f"Up to {format_size(capacity.trash)} more fit when the trash gives way." if is_much else ""
+    return joined(_redundancy_sentences(capacity), from_trash)
+
+
+def _redundancy_sentences(capacity: Capacity) -> str:
     in_all = capacity.fits_in_all
     safe = capacity.machine_safe
     more = f"With fewer copies, about {format_size(in_all)} fit in all." if capacity.fits < in_all else ""
@@ -137,17 +121,11 @@ def _troubled(facts: Facts) -> set[str]:
     return {alarm.subject for alarm in facts.alarms if alarm.kind == ProblemKind.DISK}
 
 
-def _on(scheme: Scheme, disks: int) -> Scheme:
-    """The scheme that new files get with so many disks: ``scheme`` itself, or copies if the disks are too few for
-    it."""
-    return scheme if disks >= scheme.pieces else Scheme.copies(max(1, min(scheme.written_copies, disks)))
-
-
 def uploads_with(disks: int, scheme: Scheme, quorum: int) -> Literal["whole", "degraded", "refused"]:
     """Whether new files would be stored whole, degraded or not at all, with so many working disks."""
     if disks < quorum:
         return "refused"
-    return "whole" if _on(scheme, disks).parity >= scheme.parity else "degraded"
+    return "whole" if scheme_on(scheme, disks).parity >= scheme.parity else "degraded"
 
 
 def fitting(scheme: Scheme, disks: Sequence[Disk]) -> int:

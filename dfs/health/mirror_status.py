@@ -28,6 +28,9 @@ class MirrorStatus:
     :ivar tested_ms: when the weekly test or a check last recorded what it found in the copy, or None.
     :ivar test_problem: what a test has found, or "".  It stays until :meth:`Mirrors.check` leaves no file wrong.
     :ivar shares_disk: the target is a folder on a disk of the cluster, so it does not count as a backup.
+    :ivar is_repository: the target holds snapshots in restic's format.  Every encrypted backup does, except one that
+        dfs 0.8.0 or an earlier release has made.
+    :ivar settings_flags: the words by which `dfs mirror add` gives another mirror the same buckets, history and pace.
     """
 
     name: str
@@ -52,3 +55,5 @@ class MirrorStatus:
     test_problem: str = ""
     shares_disk: bool = False
     target_address: str = ""
+    is_repository: bool = False
+    settings_flags: tuple[str, ...] = ()

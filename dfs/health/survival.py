@@ -11,9 +11,10 @@ from dfs.health import advice
 from dfs.health.answer import Losses, Survival
 from dfs.health.facts import Facts
 from dfs.health.layout import Disk, Layout, Member, Starter
+from dfs.health.mirror_status import MirrorStatus
 from dfs.health.sites import site_sentence, site_survival
 from dfs.health.words import NUMBERS, count, joined, listed, spelled
-from dfs.protocol.messages import LostFiles
+from dfs.protocol.messages import ALL_BUCKETS, LostFiles
 from dfs.protocol.redundancy import Scheme, drives_survived, machines_survived
 from dfs.protocol.values import NodeState
 
@@ -65,8 +66,11 @@ def survival(facts: Facts) -> Survival | None:
     stored = [Losses(group.disks, group.machines) for group in groups]
     files = reduce(and_, stored) if stored else of_scheme(facts.scheme, layout)
 
-    writable = [disk for disk in layout.disks if disk.is_working and disk.free]
-    needed = 1 if facts.safety and facts.safety.lowers_quorum else facts.write_quorum
+    working = [disk for disk in layout.disks if disk.is_working]
+    writable = [disk for disk in working if disk.free]
+    # A full disk still counts for the quorum, so the loss of the others does not lower it to one.
+    is_lowered = facts.safety and facts.safety.lowers_quorum and len(writable) == len(working)
+    needed = 1 if is_lowered else facts.write_quorum
     uploads = _leaving(writable, needed) if len(writable) >= facts.write_quorum else files
     majority = sum(member.is_voter for member in layout.members) // 2 + 1
     without_pause = files & uploads & _leaving(_voters(layout), majority)
@@ -198,18 +202,28 @@ def metadata_sentence(layout: Layout) -> str:
     return f"{line} {NUMBERS.get(spare, 'one').title()} may fail without a pause. More would stop the cluster."
 
 
-def metadata_fate(layout: Layout, lost: Collection[str], disks_left: int, backups: int, backups_left: int) -> str:
+def whole_backup(mirrors: Iterable[MirrorStatus]) -> str:
+    """The name of the most recent backup of all buckets and users that lies outside the cluster's disks, or ""."""
+    usable = (each for each in mirrors if each.folder == ALL_BUCKETS and not each.shares_disk)
+    return max(((each.copied_up_to_ms, each.name) for each in usable if each.copied_up_to_ms), default=(0, ""))[1]
+
+
+def metadata_fate(
+    layout: Layout, lost: Collection[str], disks_left: int, backups: int, backups_left: int, mirror: str = ""
+) -> str:
     """Say what losing these members would mean for the cluster, or return "" if it would go on without a pause.
 
     :param backups: the number of metadata backups; ``backups_left`` of them could still be read.
+    :param mirror: as :func:`whole_backup` names it.
     """
     outcome = metadata_after(layout, lost)
     if outcome == "serves":
         return ""
     if outcome == "lost" and not disks_left:
-        return "No disk would be left to recover from."
+        restore = f" A new cluster would have to be restored from the backup {mirror}." if mirror else ""
+        return f"No disk would be left to recover from.{restore}"
     if outcome == "lost":
-        return f"All metadata servers would be lost. {advice.after_all_members(layout, backups, backups_left)}"
+        return f"All metadata servers would be lost. {advice.after_all_members(layout, backups, backups_left, mirror)}"
     if is_pair(layout):
         return "The cluster would pause briefly, and go on by itself."
     return f"The cluster would stop until {advice.recovery(layout)} goes on from a metadata server that is left."

@@ -155,8 +155,10 @@ def mirror_line(mirror: dict[str, Any]) -> str:
         parts = [f"added {lag} ago, " + ("making its first copy" if mirror["target"] else "has not run yet")]
     if mirror["refused"]:
         parts.append(f"{count(mirror['refused'], 'name')} refused")
-    if mirror["held_deletes"]:
-        parts.append(f"{count(mirror['held_deletes'], 'delete')} held back")
+    if mirror["held_deletes"] and mirror.get("is_repository"):
+        parts.append(f"keeps {count(mirror['held_deletes'], 'former file')} until you confirm the loss")
+    elif mirror["held_deletes"]:
+        parts.append(f"{count(mirror['held_deletes'], 'delete')} held back, counting overwrites")
     if mirror["test_problem"]:
         parts.append(mirror["test_problem"])
     elif mirror["tested_ms"]:

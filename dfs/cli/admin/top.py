@@ -26,7 +26,7 @@ ROUTINE = frozenset(
      "GetChunkMetrics", "ListUsage", "GetMembers", "GetCheckpoints", "GetUnderstood", "GetRoom", "GetAccess",
      "GetTicket", "GetSigningKey", "GetChosenSigningKey", "CheckSignature",
      "ListEvents", "ListNodes", "GetCoding", "GetSafety", "GetTrends", "GetNotifications", "ListMirrors",
-     "ListUnprotected", "ReportDisks", "ReportKeptCopies",
+     "ListUnprotected", "ReportDisks", "ReportKeptCopies", "KeepClaims",
      "GetSpace", "GetBacklog")
 )  # fmt: skip
 """What an idle cluster, an open console and this command ask all the time."""

@@ -21,7 +21,7 @@ from dfs.client.api import Client
 from dfs.health import Health
 from dfs.health.capacity import uploads_with
 from dfs.health.layout import Disk, Layout, Member, Starter
-from dfs.health.survival import is_pair, metadata_after, metadata_fate, stop
+from dfs.health.survival import is_pair, metadata_after, metadata_fate, stop, whole_backup
 from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
@@ -75,7 +75,8 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
     }
     if not options.drain:
         metadata = document["metadata"] = metadata_loss(options, layout)
-        metadata["effect"] = metadata_fate(layout, metadata["lost"], len(sound), fold.backups, fold.backups_left)
+        backups = fold.backups, fold.backups_left, whole_backup(health.mirrors)
+        metadata["effect"] = metadata_fate(layout, metadata["lost"], len(sound), *backups)
         stops_for_good = metadata["outcome"] == "stops" and not is_pair(layout)  # one of a pair goes on by itself
         if metadata["outcome"] == "lost" or stops_for_good:
             document["uploads"] = "refused"

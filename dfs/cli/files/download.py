@@ -40,6 +40,7 @@ from dfs.client.many_files.local_names import LocalNames
 from dfs.client.many_files.walk import local_kind
 from dfs.disk.real import RealDisk
 from dfs.protocol.messages import FileInfo
+from dfs.runtime.concurrency import next_or
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.memory import keep_freed_memory
 from dfs.runtime.options import PARALLEL
@@ -63,7 +64,7 @@ async def parse_paths(client: Client, options: argparse.Namespace, threads: IThr
     kind = await threads.run(local_kind, last)
     there = options.recursive and await is_folder(client, last)
     if pattern := await pattern_of(client, last):  # a local name that only looks like a pattern is the target
-        there = not kind or await anext(pattern.matches(client), None) is not None
+        there = not kind or await next_or(pattern.matches(client), None) is not None
     if not last.endswith("/"):
         there = there or await is_file(client, last)
 

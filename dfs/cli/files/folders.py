@@ -25,6 +25,7 @@ from dfs.health.words import large_trash
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Usage
 from dfs.protocol.messages.folders import PastUsage, top_folder
+from dfs.runtime.concurrency import next_or
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
@@ -181,9 +182,9 @@ async def _branches(
     client: Client, folder: str, indent: str, depth: int
 ) -> AsyncIterator[tuple[str, FileInfo | Folder]]:
     level = client.level(folder)
-    following = await anext(level, None)
+    following = await next_or(level, None)
     while (found := following) is not None:
-        following = await anext(level, None)
+        following = await next_or(level, None)
         yield indent + ("|-- " if following else "`-- ") + printable(found.name.removeprefix(folder)), found
         if isinstance(found, Folder) and depth > 1:
             async for below in _branches(client, found.name, indent + ("|   " if following else "    "), depth - 1):

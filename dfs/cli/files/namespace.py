@@ -43,6 +43,7 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.policies import MAX_SCHEMES
 from dfs.protocol.messages.public import check_protection_stays
 from dfs.protocol.redundancy import Scheme
+from dfs.runtime.concurrency import next_or
 from dfs.runtime.units import format_size
 
 COLUMNS = "{:>10}  {:>6}  {:<20}  {}"
@@ -126,7 +127,7 @@ async def _explain_empty(client: Client, options: argparse.Namespace, name: str,
         hint = f"names in the cluster do not begin with /: try {name.lstrip('/')!r}"
     if not (options.deleted or options.at):
         with suppress(DFSError):  # the hint is optional, and needs the right to read the past
-            if await anext(named_entries(client.at_deletion(), name, False), None):
+            if await next_or(named_entries(client.at_deletion(), name, False), None):
                 hint = f"{line('ls', '--deleted', name)} shows the deleted files that are kept"
             if not exists and under(name) == top_folder(under(name)) and (await client.folders.info(name)).exists:
                 exists = True
@@ -342,7 +343,7 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
     if is_one and not keep and not await is_file(client, sources[0].removesuffix("/") or "/"):
         folder = under(sources[0])
         if await rename_in_cluster(client, options, folder, under(within(target, folder)), tally):
-            return tally.finish(f"{printable(sources[0])} to {printable(target)}")
+            return tally.finish(f"{printable(sources[0])} into {printable(target)}")
 
     whole = [] if keep else await _whole_top_folders(client, options, sources)
     for bucket in whole:
@@ -357,7 +358,7 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
         await client.folders.remove_emptied(folder)
     for sentences in filter(None, left_behind):
         print_error(0, sentences, "", options.json)
-    return tally.finish(f"{printable(names.title(sources))} to {printable(target)}")
+    return tally.finish(f"{printable(names.title(sources))} into {printable(target)}")
 
 
 async def _left_behind(client: Client, options: argparse.Namespace, sources: list[str]) -> list[str]:

@@ -20,6 +20,7 @@ from dfs.client.past.times import show_time
 from dfs.health.words import trash_warning
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment
+from dfs.runtime.concurrency import next_or
 
 TIMES = "such as 10m, yesterday, 2026-03-01T12:00, or the label of a snapshot"
 
@@ -52,7 +53,7 @@ async def scope_of(client: Client, word: str, when: str) -> str:
 
 async def _is_or_was_file(client: Client, name: str) -> bool:
     with suppress(PermissionDenied):
-        return await is_file(client, name) or await anext(client.history.former(name), None) is not None
+        return await is_file(client, name) or await next_or(client.history.former(name), None) is not None
     return False
 
 

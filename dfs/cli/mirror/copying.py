@@ -30,6 +30,7 @@ from dfs.client.results import Mismatch, RoundResult
 from dfs.client.sync.options import S3, SCHEME
 from dfs.health.words import without_figures
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.memory import use_one_arena
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
 
@@ -98,6 +99,7 @@ def mirror_options(options: argparse.Namespace) -> MirrorOptions:
 
 
 async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
+    use_one_arena()  # or each thread keeps the memory of the packs that it has made
     setup = setup_of(options, settings, runtime, Journal(options.json, bar, options.once))
     return int(not (await run_mirror(setup, mirror_options(options))).is_complete)
 

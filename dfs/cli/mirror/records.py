@@ -70,7 +70,7 @@ async def _key_file(client: Client, options: argparse.Namespace) -> str:
     """The file of the new mirror's key.  Raises CommandFailed if the cluster would get a second key unasked."""
     if options.backup_key:
         return str(options.backup_key)
-    if os.path.exists(KEY_FILE):  # `age` cannot read the key that 0.7.0 made for a plain backup
+    if os.path.exists(KEY_FILE):  # the key that 0.7.0 made for a plain backup would accept any plain one
         return SECOND_KEY_FILE if options.encrypt and not read_key(KEY_FILE).is_for_encryption else KEY_FILE
     if other := await client.mirrors.keyed_mirror(options.name):
         hint = "give that key with --backup-key FILE. If the key is lost, name a new file, and dfs makes a new key"
@@ -200,13 +200,18 @@ async def remove(client: Client, options: argparse.Namespace) -> int:
 
 
 async def confirm_deletes(client: Client, options: argparse.Namespace) -> int:
-    is_restored = (await client.mirrors.find(options.name)).mirror.doubted == RESTORED
+    found = await client.mirrors.find(options.name)
+    is_restored = found.mirror.doubted == RESTORED
     held = await client.mirrors.confirm(options.name, always=options.always, count=options.count, bucket=options.bucket)
     if is_restored:
         return shared.report(options, f"the mirror {options.name} begins anew with a first round", name=options.name)
-    what = "all deletes from now on" if options.always else f"the {count(held, 'delete')} that it holds back"
+    if found.details.is_repository:
+        what = "asks about no more losses" if options.always else f"lets {count(held, 'former file')} expire"
+    else:
+        deletes = "all deletes from now on" if options.always else f"the {count(held, 'delete')} that it holds back"
+        what = f"carries out {deletes}"
     what += "" if options.bucket is None else printable(f" in {folder_title(options.bucket)}")
-    return shared.report(options, f"the mirror {options.name} carries out {what}", name=options.name, deletes=held)
+    return shared.report(options, f"the mirror {options.name} {what}", name=options.name, deletes=held)
 
 
 def _add_flags(parser: Parser) -> None:
@@ -216,7 +221,7 @@ def _add_flags(parser: Parser) -> None:
     parser.add_argument("--all", action="store_true", help="copy all buckets, also future ones, and the users")
     text = f"with --all: the file with the key for a restore; it is made if it is missing (with --to: {KEY_FILE})"
     parser.add_argument("--backup-key", metavar="FILE", help=text)
-    text = "encrypt the files and settings, which is the default with --all and --to; names and sizes stay visible"
+    text = "encrypt the files, their names and the settings, which is the default with --all and --to"
     parser.add_argument("--encrypt", dest="must_encrypt", action="store_true", help=text)
     parser.add_argument("--user", default="", help="who may run it besides admins; needs read and list on the folder")
     parser.add_argument(

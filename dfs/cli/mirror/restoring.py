@@ -41,6 +41,7 @@ from dfs.client.backup.restore.all_buckets import restore_all
 from dfs.client.backup.restore.local import restore_locally
 from dfs.client.backup.restore.lost_files import restore_lost
 from dfs.client.backup.restore.named import for_copy
+from dfs.client.backup.restore.repositories import UNFINISHED
 from dfs.client.backup.restore.times import copy_times
 from dfs.client.errors import FileExists
 from dfs.client.many_files.many import Ended
@@ -181,7 +182,8 @@ async def times(options: argparse.Namespace, settings: Settings, runtime: Runtim
         width = max(len(each.at) for each in found)
         print(f"{'--at':<{width}}  gives the files as they were at")
         for each in found:
-            time = show_local_time(each.time_ms) if each.time_ms else "no time: a bucket had no copy yet"
+            reason = "the round has not finished" if each.at == UNFINISHED else "a bucket had no copy yet"
+            time = show_local_time(each.time_ms) if each.time_ms else f"no time: {reason}"
             print(printable(f"{each.at:<{width}}  {time}"))
     else:
         print("the target has no complete backup")

@@ -83,7 +83,7 @@ def target_flags(parser: Parser) -> None:
     add("--access-key", type=pasted, metavar="KEY", help="its access key; the secret is asked for, or read from stdin")
     add("--region", help="its region, if it needs one")
     add("--machine", metavar="NAME", help="the machine that has the folder (default: this one)")
-    add("--keep", type=flags.duration, metavar="TIME", help="how long the folder keeps replaced files (default: 30d)")
+    add("--keep", type=flags.duration, metavar="TIME", help="how long replaced and deleted files stay (default: 30d)")
     add("--limit", type=_parse_limit, metavar="RATE", help="copy at most so much a second: 5MB, 40Mbit or off")
     add("--interval", type=flags.duration, metavar="TIME", help="between rounds (default: 30min while files change)")
     add("--take-over", action="store_true", help="use a target that holds the copy of another mirror")
@@ -136,7 +136,8 @@ async def change(client: Client, options: argparse.Namespace) -> int:
     else:
         await accept(client, options)
     lines += [f"{name} stays unencrypted, and the status shows no problem for that"] * (not options.encrypt)
-    lines += [f"{name} may go on without history, and the status shows no problem for that"] * (not options.history)
+    if not (options.history or before.is_repository):
+        lines.append(f"{name} may go on without history, and the status shows no problem for that")
     if options.leave_out or options.include:
         await client.mirrors.leave_out(name, options.leave_out, include=options.include)
     kept = "The files that were copied before stay at the target."

@@ -37,6 +37,7 @@ OF_OTHER_PROGRAMS = {
     "twistd": ("--pidfile", "--logfile"),
     "useradd": ("--system", "--home-dir", "--shell"),
     "systemctl": ("--now",),
+    "restic": ("--repo", "--no-lock"),
 }
 
 SERVE = "serve", "minio"

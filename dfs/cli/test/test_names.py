@@ -279,8 +279,9 @@ class MarkerTests(CommandCase):
             self.assertIn(advice, said)
 
     def test_recursive(self) -> None:
-        """With --recursive the markers move with the files."""
-        self.assertEqual(self.dfs("mv", "--recursive", "r/", "p/")[0], 0)
+        """With --recursive the markers move with the files.  The summary says that the folder went into the target."""
+        code, printed, _ = self.dfs("mv", "--recursive", "r/", "p/")
+        self.assertEqual((code, printed.partition(":")[0]), (0, "r/ into p/"))
         self.assertEqual(sorted(self.cluster.files), ["a", "empty/", "p/r/", "p/r/a", "p/r/in/", "p/r/in/b"])
 
     def test_emptied(self) -> None:

@@ -253,6 +253,14 @@ class SavedFormTests(SynchronousTestCase):
         ):
             self.assertEqual(self.read("backup key", text.encode()), BACKUP_KEY, text)
 
+    def test_disk_keys_from_paper(self):
+        """Keys may be typed in groups, and on several lines."""
+        keys = (KEY, bytes(range(32)))
+        for between in (" ", "-", "\n"):
+            text = "\n".join(key.hex(between, 4) for key in keys)
+            self.assertEqual(self.read("disk key", text.encode()), keys)
+            self.assertRaises(WrongKey, self.read, "disk key", f"{text[1:]}0".encode())
+
     def test_wrong_keys(self):
         """A mistyped key is not passed over as a note, and of two backup keys none is guessed."""
         line = BACKUP_KEY.line()

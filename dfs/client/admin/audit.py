@@ -15,6 +15,7 @@ from dfs.client.context import Context
 from dfs.client.errors import DFSError, PermissionDenied
 from dfs.protocol import messages as m
 from dfs.protocol.audit_lines import Line, lines_of, time_text
+from dfs.runtime.concurrency import next_or
 
 PAGE_TIMEOUT = 20.0
 MAX_LINE = 8 << 20  # bytes; a longer one was damaged
@@ -86,7 +87,7 @@ class AuditReader:
             if member.name not in self._failed:
                 sources += [self._file(member, of_refusals, in_tables) for of_refusals in (False, True)]
 
-        heads = {source: line for source in sources if (line := await anext(source, None))}
+        heads = {source: line for source in sources if (line := await next_or(source, None))}
         while heads:
             source = min(heads, key=lambda each: heads[each]["time"])
             line = heads[source]
@@ -100,7 +101,7 @@ class AuditReader:
                 end = datetime.fromisoformat(line["time"])
                 self._report(Gap(GapKind.LEFT_OUT, None, end, line["member"], line["left_out"]))
 
-            if following := await anext(source, None):
+            if following := await next_or(source, None):
                 heads[source] = following
             else:
                 del heads[source]

@@ -14,6 +14,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Unavailable
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, MIRROR_NAME
 from dfs.protocol.reported_target import ReportedTarget
+from dfs.runtime.units import duration_word
 lazy from dfs.protocol.security.backup_keys import BackupKey, chosen_key
 
 ALARM_AFTER = DEFAULT_ALARM_MS / 1000
@@ -62,7 +63,21 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         test_problem=_finding(details.test),
         shares_disk=details.shares_disk,
         target_address=target.address,
+        is_repository=details.is_repository,
+        settings_flags=settings_flags(stored, details.left_out) if stored else (),
     )
+
+
+def settings_flags(target: m.MirrorTarget, left_out: Iterable[str]) -> tuple[str, ...]:
+    """The words by which `dfs mirror add` leaves out these buckets, and sets the history and pace of this target."""
+    words = [word for folder in left_out for word in ("--leave-out", folder.removesuffix("/") or "/")]
+    if target.keep_ms:
+        words += "--keep", duration_word(target.keep_ms)
+    if target.limit:
+        words += "--limit", str(target.limit)
+    if target.interval_ms:
+        words += "--interval", duration_word(target.interval_ms)
+    return tuple(words)
 
 
 def _copied_up_to_ms(found: m.MirrorLag) -> int | None:
@@ -74,6 +89,8 @@ def _copied_up_to_ms(found: m.MirrorLag) -> int | None:
 def _finding(test: m.BackupTest | None) -> str:
     if test is None or not test.wrong:
         return ""
+    if not test.example:  # the weekly test of a repository counts pieces, and knows no names
+        return f"a test has found {count(test.wrong, 'missing or damaged piece')} of files at the target"
     files = count(test.wrong, "missing or damaged file")
     return f"a test has found {files} at the target, among them {test.example}"
 
@@ -178,6 +195,8 @@ class MirrorRecords:
         found = await self.find(name)
         if plain and found.details.is_encrypted:
             raise stays_encrypted(name)
+        if no_history and found.details.is_repository:
+            raise BadRequest(f"the backup {name} always keeps history", "--keep sets for how long")
         await self._note(found.mirror, accepts_plain=plain, accepts_no_history=no_history)
 
     async def unprotected(self) -> m.Unprotected:
@@ -279,6 +298,10 @@ class MirrorRecords:
     async def note_shared_disk(self, mirror: m.Mirror, shares_disk: bool) -> None:
         """For `dfs mirror run`: record whether the target is a folder on a disk of the cluster."""
         await self._note(mirror, shares_disk=shares_disk)
+
+    async def note_history(self, mirror: m.Mirror, history: m.BackupHistory) -> None:
+        """For `dfs mirror run`: record which snapshots the repository has."""
+        await self._note(mirror, history=history)
 
     async def _note(
         self, mirror: m.Mirror, disk: m.RemovableState | None = None, test: m.BackupTest | None = None, **more: Any

@@ -6,11 +6,17 @@ until a later check finds none.
 
 from collections import Counter
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
 from functools import partial
 
 from attrs import define, fields
 
+from dfs.client.backup.check_snapshot import ToSnapshot, find_damage
 from dfs.client.backup.options import Setup
+from dfs.client.backup.repository.mending import mend
+from dfs.client.backup.repository.writer import Writer, writing
+from dfs.client.backup.restore.repositories import Backup, open_backup
+from dfs.client.backup.restore.snapshot import Gap, SnapshotLocation
 from dfs.client.backup.rounds.run import check_apart, check_owner
 from dfs.client.backup.source.changed import ChangedNames
 from dfs.client.backup.source.lost import lost_file
@@ -22,14 +28,16 @@ from dfs.client.backup.target.locations import Location, comparison, open_locati
 from dfs.client.backup.target.removable import check_turn
 from dfs.client.backup.target.state import STATE, State
 from dfs.client.base import BaseClient
-from dfs.client.errors import DFSError, FileNotFound, HistoryGone
+from dfs.client.errors import ChunkUnreadable, DFSError, FileNotFound, HistoryGone
 from dfs.client.many_files.many import Ended
 from dfs.client.results import CheckResult, Mismatch
-from dfs.client.sync.compare import BATCH_NAMES, Change, Step, stored_listing
+from dfs.client.sync.compare import BATCH_NAMES, Change, Listing, Step, stored_listing
 from dfs.client.sync.observer import SyncObserver
+from dfs.health.words import count
 from dfs.protocol.messages import BackupTest, Mirror, MirrorStep
 from dfs.protocol.messages.mirrors import RESTORED, waiting
 from dfs.protocol.reported_target import ReportedTarget
+from dfs.runtime.concurrency import next_or
 from dfs.runtime.errors import CommandFailed
 
 
@@ -64,7 +72,7 @@ class Check:
         """Report each difference to the observer, and yield those that a copy would mend."""
         batch: list[Change] = []
         while True:
-            step = await anext(steps, None)
+            step = await next_or(steps, None)
             if isinstance(step, Change) and step.action != "same":
                 batch.append(step)
             elif step is not None:
@@ -121,17 +129,22 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
             raise CommandFailed(f"the mirror {mirror.name} has not finished its first copy", "see `dfs mirror list`")
         if repair and mirror.doubted == RESTORED:
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
-        async with open_location(await with_key_of(setup, client, name), target) as location:
+        async with (
+            open_location(await with_key_of(setup, client, name), target) as location,
+            open_backup(location, None) as backup,
+        ):
             cluster, reached = await check_apart(client, mirror, location, setup.observer)
             await check_turn(location, client, name)
-            if (state := await location.load()) is None:
+            if (state := await (await backup.as_of(None) if backup else location).load()) is None:
                 raise FileNotFound(f"no mirror has written to {location.title}", "check the target")
             check_owner(state, cluster, mirror, location)
             if repair:
                 await check_descent(client, name, state)
             is_own_target = reached.title == ReportedTarget.decode(mirror.report.target).title
             damage = Damage() if setup.transfer.checksum and is_own_target else None
-            if mirror.is_whole:
+            if backup:
+                counts = await _check_repository(setup, client, name, backup, repair, damage)
+            elif mirror.is_whole:
                 counts = await _check_buckets(setup, client, cluster, name, location, repair, damage)
             else:
                 counts = await _check_folder(setup, client, mirror, location, state, repair, damage)
@@ -219,3 +232,69 @@ async def _check_buckets(
             setup.observer.failed(title_of(usage.folder), DFSError(error.message, error.hint))
             counts["missing"] += max(1, usage.files)
     return counts
+
+
+async def _check_repository(
+    setup: Setup, client: BaseClient, name: str, backup: Backup, repair: bool, damage: Damage | None
+) -> Counter[str]:
+    """Check the files of a repository, and then each bucket against its newest whole snapshot."""
+    repository = backup.present
+    assert repository is not None
+    damaged = await find_damage(repository, setup.transfer.checksum)
+    mended = await mend(repository) if repair else None
+
+    counts: Counter[str] = Counter()
+    left_out = (await client.mirrors.find(name)).details.left_out
+    # A repair may use the reserve, because a full target is not pruned while its newest snapshot lacks a piece.
+    async with writing(repository, uses_reserve=True) if repair else nullcontext() as writer:
+        async for usage in client.folders.usage():
+            if usage.folder not in left_out:
+                source = SourceView.of_bucket(client, usage.folder)
+                checked = await _check_in_snapshot(setup, source, name, backup, writer, damage)
+                counts += Counter(pending=usage.files) if checked is None else checked
+        if writer:
+            await writer.flush()
+
+    if damaged and not counts["missing"] + counts["different"]:  # no present file shows it
+        counts["different"] += damaged
+        counts["repaired"] += damaged if mended else 0
+        if not mended:
+            message = f"it has {count(damaged, 'damaged file')}, which costs none of the present files yet"
+            setup.observer.failed(repository.title, ChunkUnreadable(message, "run this again with --repair"))
+        if damage is not None:
+            damage.add(repository.title)
+    if mended and mended.lacking > mended.lacking_in_newest:
+        setup.observer.warn("earlier versions of some files are lost, and a restore with --at names them")
+    return counts
+
+
+async def _check_in_snapshot(
+    setup: Setup, source: SourceView, name: str, backup: Backup, writer: Writer | None, damage: Damage | None
+) -> Counter[str] | None:
+    """Check one bucket, and with a writer repair it.  Returns None if it has had no round yet."""
+    assert backup.present is not None
+    mirror = (await source.mirrors.find(name)).mirror
+    await backup.list_snapshots()  # only now, so that the snapshot is no older than the position in the feed
+    location = (await backup.as_of(None)).below(path_of(mirror.folder))
+    if not mirror.position or (state := await location.load()) is None:
+        return None
+
+    route = ToSnapshot(source, setup.transfer, setup.runtime, mirror.folder, backup.present, writer)
+    found = Check(source, mirror, state, setup.observer, damage)
+    steps = comparison(route, partial(stored_listing, source, mirror.folder), partial(_readable, location), True)
+    wrong = found.wrong(steps.changes())
+    if writer is None:
+        async for _ in wrong:
+            pass
+        return found.counts
+
+    await route.transfer(wrong, found.repaired, lambda _: None)
+    if sum(found.counts[kind] for kind in ("missing", "different", "extra")) > found.counts["repaired"]:
+        await source.mirrors.move(mirror, 0, MirrorStep.DOUBT)
+    return found.counts
+
+
+async def _readable(location: SnapshotLocation) -> Listing:
+    async for path, entry in location.listing():
+        if not isinstance(entry, Gap):
+            yield path, entry

@@ -2,11 +2,12 @@
 
 from datetime import UTC, datetime
 
-from dfs.client.backup.stored_targets import Target
+from dfs.client.backup.stored_targets import S3, Target
 from dfs.health import Health
 from dfs.health.words import listed, shell_word
 
 KEY_FILE = "backup.key"
+AMAZON = "s3.amazonaws.com"
 
 TEXT = """\
 # This is the backup key of the dfs cluster {cluster}.
@@ -16,8 +17,8 @@ TEXT = """\
 #
 # To restore everything, start a new cluster with `dfs serve`, and type:
 #   {restore}
-# Without dfs, this opens one encrypted file:
-#   age -d -i {quoted} FILE
+# Without dfs, the program restic reads an encrypted backup. Its password is the line below.
+#   restic --repo {repository} --no-lock dump latest /BUCKET/FILE > FILE
 {key}
 """
 
@@ -40,8 +41,17 @@ def restore_command(target: Target | None, file_name: str = KEY_FILE) -> str:
     return _one_line(" ".join(map(shell_word, words)))
 
 
+def restic_address(target: Target | None) -> str:
+    """A target as `restic` names it."""
+    if target is None:
+        return "TARGET"
+    if not target.address.startswith(S3):
+        return target.address
+    return f"s3:{target.endpoint_url.rstrip('/') or AMAZON}/{target.address.removeprefix(S3)}"
+
+
 def key_text(key: str, cluster: str, wall_time: float, target: Target | None, file_name: str = KEY_FILE) -> str:
-    """The key's line below comments, in the form that `age` reads.  It has no secret of the target.
+    """The key's line below comments.  It has no secret of the target.
 
     :param cluster: as :func:`cluster_title` gives it.
     """
@@ -50,7 +60,7 @@ def key_text(key: str, cluster: str, wall_time: float, target: Target | None, fi
         day=f"{datetime.fromtimestamp(wall_time, UTC):%Y-%m-%d}",
         purpose=_one_line(f" for the backup in {target.address}") if target else "",
         restore=restore_command(target, file_name),
-        quoted=_one_line(shell_word(file_name)),
+        repository=_one_line(shell_word(restic_address(target))),
         key=key,
     )
 

@@ -21,6 +21,8 @@ from dfs.health.mirror_status import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.security.logins import Login
 lazy from dfs.client.backup import calls
+lazy from dfs.client.backup.repository.keys import key_file_for
+lazy from dfs.protocol.security.backup_keys import BackupKey
 
 __all__ = ["MirrorStatus", "Mirrors", "Target"]
 
@@ -32,6 +34,11 @@ class Mirrors(MirrorTargets):
 
     async def _probe(self, target: m.MirrorTarget, secrets: m.TargetSecrets, prepares: bool) -> m.TargetVerdict:
         return await calls.probe_target(self._context, target, secrets, prepares)
+
+    async def _key_file(self, key: BackupKey) -> bytes:
+        runtime = self._context.runtime
+        key_file: bytes = await runtime.threads.run(key_file_for, key, runtime.entropy)
+        return key_file
 
     async def run(
         self,
@@ -129,12 +136,12 @@ class Mirrors(MirrorTargets):
         found: Callable[[Mismatch], None] | None = None,
     ) -> PruneResult:
         """Delete the files at the target that the source lacks, as `dfs mirror prune` does.  Look at ``left`` of the
-        result.  The target is named as for :meth:`run`.
+        result.  The target is named as for :meth:`run`.  Of a repository, this deletes the expired snapshots.
 
         :param approve: is called for each bucket with a sentence that says what would be deleted, and returns whether
             to go ahead.
         :param bucket: only in this one.  ``/`` is the files outside buckets.
-        :param force: also where that is most of a bucket's copy.
+        :param force: also where that is most of a bucket's copy.  On a full disk, also erase the oldest history.
         :param told: is called for each bucket whose files stay, with the reason.
         :param found: is called with each file, before ``approve``.
         :raises PreconditionFailed: ``approve`` has returned False.

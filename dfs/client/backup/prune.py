@@ -2,11 +2,14 @@
 
 This is the only delete at a target that goes by a listing.  So it asks first, and it needs ``force`` where a copy would
 lose more than half of its files.  It leaves alone what a later round will delete or hold back.
+
+A repository has no leftovers, and repository/prune_command.py prunes it.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 from dfs.client.backup.options import Setup
+from dfs.client.backup.repository.prune_command import prune_repository
 from dfs.client.backup.room import make_room
 from dfs.client.backup.rounds.leftovers import Leftovers, find_leftovers
 from dfs.client.backup.rounds.run import check_apart, check_owner
@@ -43,14 +46,19 @@ async def prune(
     """
     setup, target = await setup.for_target(name, target)
     async with setup.folder_cluster() as client, open_location(await with_key_of(setup, client, name), target) as top:
-        mirror = (await client.mirrors.find(name)).mirror
+        found = await client.mirrors.find(name)
+        mirror = found.mirror
         await client.mirrors.move(mirror, 0, MirrorStep.REPORT)  # may this user run it?
-        state = await _own_state(setup, client, mirror, top)
+        cluster = await _check_target(setup, client, mirror, top)
+        if found.details.is_repository:
+            return await prune_repository(client, cluster, name, top, ask, bucket, force)
+
+        state = await _own_state(client, cluster, mirror, top)
         folders = Catalog.of(state, top.title).buckets if mirror.is_whole else [mirror.folder]
         if bucket is not None and bucket not in folders:
             raise FileNotFound(f"{top.title} has no copy of {title_of(bucket)}", "check the name")
 
-        left_out = (await client.mirrors.find(name)).details.left_out
+        left_out = found.details.left_out
         deleted = left = freed = 0
 
         def copy_of(folder: str) -> tuple[BaseClient, str, Location]:
@@ -71,17 +79,23 @@ async def prune(
         if bucket in left_out and not left:  # only a round changes the catalog
             await client.mirrors.move(mirror, 0, MirrorStep.DOUBT)
         if force and (disk := directory_of(top)):
-            disk.mirror_name = name
             freed = await make_room(disk, [copy_of(each) for each in folders if each not in left_out], ask)
     return PruneResult(deleted, left, freed)
 
 
-async def _own_state(setup: Setup, client: BaseClient, mirror: Mirror, top: Location) -> State:
-    """The state at the target.  Raises CommandFailed unless the mirror has copied everything there, and may go on."""
+async def _check_target(setup: Setup, client: BaseClient, mirror: Mirror, top: Location) -> str:
+    """Raises CommandFailed unless the mirror may go on, and its own disk is there.  Returns the id of the cluster."""
     if mirror.doubted == RESTORED:
         raise CommandFailed((refusal := waiting(mirror.name)).message, refusal.hint)
     cluster, _ = await check_apart(client, mirror, top, setup.observer)
     await check_turn(top, client, mirror.name)
+    if disk := directory_of(top):
+        disk.mirror_name = mirror.name
+    return cluster
+
+
+async def _own_state(client: BaseClient, cluster: str, mirror: Mirror, top: Location) -> State:
+    """The state at the target.  Raises CommandFailed unless the mirror has copied everything there."""
     if (state := await top.load()) is None:
         raise FileNotFound(f"no mirror has written to {top.title}", "check the target")
     check_owner(state, cluster, mirror, top)

@@ -1,6 +1,7 @@
 """Makes room on a full disk for `dfs mirror prune --force`, by erasing the oldest days of its past.
 
 No round does that, because ransomware that rewrites all files would push the good ones out.  So the owner is asked.
+After a mass loss the days since are pinned (see rounds/losses.py), and stay even then.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -19,7 +20,7 @@ async def make_room(
     disk: DirectoryService, copies: Iterable[tuple[BaseClient, str, Location]], ask: Callable[[str], Awaitable[None]]
 ) -> int:
     """Erase as few days as the files need that the disk lacks.  Returns the bytes that were freed.  Raises
-    CommandFailed if the disk is too small even without its past.
+    CommandFailed if the disk is too small even without its past, or if that is pinned.
 
     :param copies: the source, the folder and the location of each copy that the mirror keeps current.
     """
@@ -36,6 +37,11 @@ async def make_room(
     needed = lacking + RESERVE - free
     if not lacking or needed <= 0:
         return 0
+    pinned = (await disk.call("get_pinned_day"))["Day"]
+    if pinned and needed > sum(size for day, size in days.items() if day < pinned):
+        message = f"most of a bucket is gone or was overwritten, so {disk.url} keeps all files from before that"
+        confirm = f"`dfs mirror confirm {shell_word(disk.mirror_name)}`"
+        raise CommandFailed(message, f"look at your files, and restore them. Only if you meant it, run {confirm}")
     if (short := needed - replaced - sum(days.values())) > 0:  # replaced files go to the past, and can be erased next
         name = disk.mirror_name
         word = shell_word(name)

@@ -4,6 +4,7 @@ from attrs import evolve
 
 from dfs.client.backup.options import MirrorOptions, Setup
 from dfs.client.backup.probe import probe
+from dfs.client.backup.repository.runner import RepositoryRunner
 from dfs.client.backup.rounds.whole import MirrorRunner
 from dfs.client.base import BaseClient
 from dfs.client.results import RoundResult
@@ -37,7 +38,8 @@ async def run_mirror(setup: Setup, options: MirrorOptions, machine: str = "") ->
     if interval is None and target.interval_ms is not None:
         interval = target.interval_ms / 1000
     options = evolve(options, target=target.address, limit=options.limit or target.limit or None, interval=interval)
-    return await MirrorRunner(setup.with_stored(target, opened.secrets), options).run()
+    runner = RepositoryRunner if target.is_repository else MirrorRunner
+    return await runner(setup.with_stored(target, opened.secrets), options).run()
 
 
 async def run_test(setup: Setup, number: int) -> None:

@@ -1,5 +1,7 @@
-"""Sets up a mirror with a stored target: tests the target, decides whether it may be used, and words the result.  The
-command and the console only show what these calls return.
+"""Sets up a mirror with a stored target: tests the target, and decides whether it may be used.  The command and the
+console only show what these calls return.
+
+A new encrypted backup is a repository.  Only a target that holds an encrypted mirror's copy goes on in that format.
 """
 
 import os
@@ -8,8 +10,10 @@ from urllib.parse import urlsplit
 
 from attrs import evolve, field, frozen
 
-from dfs.client.admin.mirror_records import ALARM_AFTER, MirrorRecords, stays_encrypted, top_folders
+from dfs.client.admin.mirror_records import ALARM_AFTER, MirrorRecords, settings_flags, stays_encrypted, top_folders
+from dfs.client.backup import target_words as words
 from dfs.client.backup import turns
+from dfs.client.backup.target_words import Format, format_of
 from dfs.client.folders import under, usage_of
 from dfs.client.names import check_name
 from dfs.client.past.history import milliseconds
@@ -23,24 +27,10 @@ lazy from dfs.protocol.security.backup_keys import BackupKey, chosen_key
 
 S3 = "s3://"
 MIN_RATE_LIMIT = 10_000  # bytes a second
-DEFAULT_KEEP = 30 * 86400.0  # seconds for which a folder keeps replaced and deleted files
 MIN_KEEP = 86400.0
 FOLDER_ALARM_AFTER = 7 * 86400.0  # its disk is meant to be away
 TEST_TIMEOUT = 90.0
 TEST_POLL_INTERVAL = 0.5
-
-READABLE = "The backup is not encrypted, so whoever holds the target can read every file."
-ENCRYPTED = "The files are encrypted, but their names and sizes stay visible."
-OLDER_KEY = (
-    "This key was made for a backup without encryption. A restore with it would accept such a backup in the place of "
-    "this one, and `age` cannot read its file. A new key has neither weakness."
-)
-KEEPS_PAST = {
-    True: "The target works, and keeps history.",
-    False: "The target works, but keeps no history: a file that is overwritten here is lost there too.",
-    None: "The target works. Its keys may not ask whether it keeps history, so check that the bucket has versioning.",
-}
-MAY_GET_HISTORY = "If the bucket is new and the keys allow it, dfs turns on its versioning when the backup begins."
 
 
 def cannot_encrypt(what: str, address: str) -> BadRequest:
@@ -48,9 +38,9 @@ def cannot_encrypt(what: str, address: str) -> BadRequest:
     return BadRequest(f"{what} cannot be encrypted, so whoever holds {address} could read every file", hint)
 
 
-def lacks_history(address: str) -> BadRequest:
+def lacks_history(address: str, reason: str = "") -> BadRequest:
     message = f"{address} keeps no history, so a file that is overwritten here would be lost there too"
-    return BadRequest(message, "turn on the bucket's versioning, or add --no-history")
+    return BadRequest(f"{message}. {reason}".rstrip(". "), "turn on the bucket's versioning, or add --no-history")
 
 
 @frozen
@@ -61,8 +51,8 @@ class Target:
     :ivar endpoint_url: of the S3 service.  "" is Amazon's.
     :ivar region: for a service that needs one in its signatures.
     :ivar machine: the one that has the folder.  By default it is the only one, or the caller's.
-    :ivar keep: seconds for which the folder keeps replaced and deleted files.  Only days with a round count.  By
-        default the folder keeps the time that it has, and a new one gets 30 days.
+    :ivar keep: seconds for which a folder or an encrypted backup keeps replaced and deleted files.  Only days with a
+        round count.  By default the target keeps the time that it has, and a new one gets 30 days.
     :ivar limit: bytes a second.
     :ivar interval: seconds between two rounds.  By default a busy folder gets one every 30 minutes.
     """
@@ -80,13 +70,15 @@ class Target:
 
 def stored_form(target: Target) -> tuple[m.MirrorTarget, m.TargetSecrets]:
     """Check a target, and split it into what the cluster shows and what it seals.  Raises BadRequest."""
-    words = target.endpoint_url, target.region, target.access_key, target.secret_key, target.machine
-    if not all(each.isprintable() and len(each.encode()) <= m.MAX_TARGET_WORD for each in words):
+    texts = target.endpoint_url, target.region, target.access_key, target.secret_key, target.machine
+    if not all(each.isprintable() and len(each.encode()) <= m.MAX_TARGET_WORD for each in texts):
         raise BadRequest("a key, a region or a URL of the target is too long, or has more than one line")
     if not target.address.isprintable() or len(target.address.encode()) > m.MAX_MIRROR_TEXT:
         raise BadRequest("the address of the target is too long, or has a character that cannot be printed")
     if (target.limit or MIN_RATE_LIMIT) < MIN_RATE_LIMIT or min(target.interval or 0, target.keep or 0) < 0:
         raise BadRequest("a time cannot be negative, and the limit is at least 10 kB a second")
+    if target.keep is not None and target.keep < MIN_KEEP:
+        raise BadRequest("a backup keeps replaced files for at least a day", "write the time as in 7d")
 
     if target.address.startswith("/"):
         stored = _folder_form(target)
@@ -96,21 +88,20 @@ def stored_form(target: Target) -> tuple[m.MirrorTarget, m.TargetSecrets]:
         hint = "reach a second dfs cluster through its S3 address"
         raise BadRequest(f"{target.address!r} is neither {S3}BUCKET/PREFIX nor the absolute path of a folder", hint)
     interval_ms = None if target.interval is None else milliseconds(target.interval)
-    return evolve(stored, limit=target.limit or 0, interval_ms=interval_ms), m.TargetSecrets(target.secret_key.encode())
+    keep_ms = milliseconds(target.keep or 0)  # with 0 the folder's mark decides, or the repository's newest snapshot
+    stored = evolve(stored, keep_ms=keep_ms, limit=target.limit or 0, interval_ms=interval_ms)
+    return stored, m.TargetSecrets(target.secret_key.encode())
 
 
 def _folder_form(target: Target) -> m.MirrorTarget:
     if target.endpoint_url or target.region or target.access_key or target.secret_key:
         raise BadRequest("a folder takes no URL, region or keys", f"those are for a target that begins with {S3}")
-    if target.keep is not None and target.keep < MIN_KEEP:
-        raise BadRequest("a folder keeps replaced files for at least a day", "write the time as in 7d")
-    keep_ms = milliseconds(target.keep or 0)  # with 0 the folder's mark decides
-    return m.MirrorTarget(os.path.normpath(target.address), machine=target.machine, keep_ms=keep_ms)
+    return m.MirrorTarget(os.path.normpath(target.address), machine=target.machine)
 
 
 def _bucket_form(target: Target) -> m.MirrorTarget:
-    if target.machine or target.keep is not None:
-        raise BadRequest("only a folder has a machine and a time to keep files", "a bucket keeps them by its versions")
+    if target.machine:
+        raise BadRequest("only a folder has a machine", "leave --machine out")
     if not target.access_key:
         raise BadRequest("a bucket needs an access key", "give it with --access-key")
     if target.endpoint_url:
@@ -130,41 +121,25 @@ def _check_endpoint(text: str) -> None:
         raise BadRequest(f"{text!r} is not the URL of a service", hint)
 
 
-def _keeps(folder: m.MirrorTarget) -> str:
-    days = (folder.keep_ms / 1000 or DEFAULT_KEEP) / 86_400
-    keeps = f"The folder keeps replaced and deleted files for {days:g} day{'s' * (days != 1)}."
-    unless = "" if folder.keep_ms else " If you have set another time for this folder before, that time stays."
-    return f"{keeps} Only the days on which the backup runs count.{unless}"
+def _check_keep(target: m.MirrorTarget, kind: Format) -> None:
+    if target.keep_ms and not target.is_folder and kind is not Format.REPOSITORY:
+        message = "this kind of backup has no time to keep files, because its history is the bucket's versions"
+        raise BadRequest(message, "leave --keep out, and give the bucket a rule for old versions")
 
 
-def _described(target: m.MirrorTarget, machine: str, verdict: m.TargetVerdict) -> TargetTest:
-    warning = verdict.warning if target.is_folder else ""
-    if target.is_folder:
-        messages = [warning or "The target works.", _keeps(target)]
-    else:
-        messages = [KEEPS_PAST[verdict.keeps_past], verdict.warning]
-    messages.append(ENCRYPTED if target.is_encrypted else READABLE)
-    holder = verdict.owner.partition(" ")[2]
-    return TargetTest(verdict.keeps_past, machine, holder, tuple(filter(None, messages)), warning)
-
-
-def _who_copies(name: str, machine: str) -> str:
-    if machine:
-        return f"`dfs serve` on {machine} does the copying, and `dfs mirror list` shows how far it is."
-    word = shell_word(name)
-    return f"This cluster has no `dfs serve`, so nothing is copied until you keep `dfs mirror run {word}` running."
+def _check_same_format(found: m.MirrorLag, new_name: str, target: m.MirrorTarget, verdict: m.TargetVerdict) -> None:
+    """Raises BadRequest unless a mirror can go on in its format at a new place, or on a new disk."""
+    name = found.mirror.name
+    kind = format_of(target)
+    if kind is Format.REPOSITORY and verdict.is_encrypted_mirror:
+        raise words.other_format(name, target.address)
+    if kind is Format.ENCRYPTED_MIRROR and not verdict.owner:
+        raise words.no_new_copy(name, new_name, target, settings_flags(target, found.details.left_out))
 
 
 def _check_history(target: m.MirrorTarget, history: bool) -> None:
     if target.is_folder and not history:
         raise BadRequest("a folder always keeps history", "leave --no-history out; --keep sets for how long")
-
-
-def _added_disk(name: str, like: str) -> tuple[str, ...]:
-    return (
-        f"This disk is now the mirror {name}, with the settings and the backup key of {like}. The disks take turns.",
-        f"If this disk replaces the other one for good, run `dfs mirror remove {shell_word(like)}`.",
-    )
 
 
 class MirrorTargets(MirrorRecords):
@@ -180,12 +155,21 @@ class MirrorTargets(MirrorRecords):
         stored, secrets = stored_form(target)
         backup_key = BackupKey.parse(key) if key else None
         if backup_key and encrypt:
-            stored = evolve(stored, is_encrypted=True)
-            secrets = evolve(secrets, encryption=backup_key.mirror_key.encode())
+            stored, secrets = await self._encrypted(stored, secrets, backup_key)
+        kind = Format.REPOSITORY if encrypt else Format.PLAIN
+        _check_keep(stored, kind)
         machine, verdict = await self._test("", stored, secrets, prepares=False)
         if verdict.keeps_past is False:
-            verdict = evolve(verdict, warning=MAY_GET_HISTORY)
-        return _described(evolve(stored, is_encrypted=encrypt), machine, verdict)
+            verdict = evolve(verdict, warning=words.MAY_GET_HISTORY)
+        kind = Format.ENCRYPTED_MIRROR if verdict.is_encrypted_mirror else kind
+        return words.described(stored, kind, machine, verdict)
+
+    async def _encrypted(
+        self, target: m.MirrorTarget, secrets: m.TargetSecrets, key: BackupKey
+    ) -> tuple[m.MirrorTarget, m.TargetSecrets]:
+        """Make a target that of a repository with this backup key."""
+        key_file = await self._key_file(key)
+        return evolve(target, is_encrypted=True, key_file=key_file), evolve(secrets, encryption=key.mirror_key.encode())
 
     def new_key(self) -> str:
         """Make a backup key for :meth:`set_up`, so that it can be stored before a mirror uses it."""
@@ -213,10 +197,10 @@ class MirrorTargets(MirrorRecords):
         :param folder: the bucket to copy.  By default the mirror copies all buckets, and the users.
         :param key: the backup key of the cluster's other backups.  For the first one, a key is made by default.
         :param another_key: accept a ``key`` that opens none of the other backups, as when theirs is lost.
-        :param encrypt: encrypt the files, their metadata and the settings.  Names and sizes stay visible.  A mirror of
-            one bucket cannot be encrypted, and needs False.
-        :param history: a bucket without versioning is given it if it is new, and is refused otherwise.  False takes it
-            as it is.
+        :param encrypt: make the backup a repository of encrypted snapshots, which hides the names too.  A mirror of one
+            bucket cannot be encrypted, and needs False.
+        :param history: a new bucket is given versioning.  Without ``encrypt``, one that has none is refused.  False
+            takes the bucket as it is.
         :param leave_out: buckets that are not copied.  ``/`` stands for the files outside buckets.
         :param alarm_after: as for :meth:`add`.  The default is an hour, and for a folder seven days.
         :param take_over: use the target although it holds the copy of another mirror, or a plain one of another key.
@@ -239,18 +223,25 @@ class MirrorTargets(MirrorRecords):
             public_key = (backup_key if encrypt else backup_key.for_plain).public_key
             key_ids = backup_key.ids
             if encrypt:
-                stored = evolve(stored, is_encrypted=True)
-                secrets = evolve(secrets, encryption=backup_key.mirror_key.encode())
+                stored, secrets = await self._encrypted(stored, secrets, backup_key)
             if not (key and (another_key or await self._goes_on_with(name, key, stored, secrets))):
                 await self._check_one_key(name, key)
         await self.check_new_name(name)
 
         top = m.ALL_BUCKETS if folder is None else under(folder)
-        stored, test = await self._prepare(
-            name, top, left_out, stored, secrets, take_over, is_new=True, history=history, key_ids=key_ids
-        )
+        machine, verdict = await self._prepare("", stored, secrets, history)
+        if verdict.is_encrypted_mirror:  # a disk that is half full could not hold both formats
+            stored = evolve(stored, key_file=b"")
+            _check_keep(stored, Format.ENCRYPTED_MIRROR)
+        await self._check_room(stored, verdict, top, left_out)
+        stored = await self._as_tested(name, top, stored, machine, verdict, take_over)
+        if key_ids and verdict.key_id and verdict.key_id not in key_ids and not take_over:
+            # The key that the owner has saved would stop working with the next round.
+            hint = "give the key that you saved for it. If that is lost, give --take-over"
+            raise BadRequest(f"the backup in {stored.address} was made with another backup key", hint)
+        test = words.described(stored, format_of(stored), machine, verdict)
         if history and test.keeps_past is False:
-            raise lacks_history(stored.address)
+            raise lacks_history(stored.address, verdict.warning)
         if on_tested:
             on_tested()
         if alarm_after is None:
@@ -258,9 +249,9 @@ class MirrorTargets(MirrorRecords):
         new = m.NewMirror(top, user, milliseconds(alarm_after), public_key)
         await self._change(m.ConfigureMirror, name, new, stored, secrets, test.machine, left_out, ())
         await self._accept_for_new_target(name, encrypt, history)
-        messages = *test.messages, _who_copies(name, test.machine)
+        messages = *test.messages, words.who_copies(name, test.machine)
         if encrypt and backup_key and not backup_key.is_for_encryption:
-            messages += (OLDER_KEY,)
+            messages += (words.OLDER_KEY,)
         return MirrorSetUp(test, messages, backup_key.line() if backup_key else "")
 
     async def _goes_on_with(self, name: str, key: str, target: m.MirrorTarget, secrets: m.TargetSecrets) -> bool:
@@ -271,8 +262,9 @@ class MirrorTargets(MirrorRecords):
         return verdict.key_id in BackupKey.parse(key).ids
 
     async def _accept_for_new_target(self, name: str, encrypt: bool, history: bool) -> None:
-        if not (encrypt and history):
-            await self.accept(name, plain=not encrypt, no_history=not history)
+        no_history = not history and not (await self.find(name)).details.is_repository
+        if no_history or not encrypt:
+            await self.accept(name, plain=not encrypt, no_history=no_history)
 
     async def target(self, name: str) -> Target | None:
         """The stored target of a mirror without its secret, or None if it has none.  Raises FileNotFound."""
@@ -318,27 +310,31 @@ class MirrorTargets(MirrorRecords):
         if found.details.is_encrypted and not encrypt:
             raise stays_encrypted(name)
         if former is not None:
-            stored = evolve(stored, is_encrypted=former.is_encrypted)
+            stored = evolve(stored, is_encrypted=former.is_encrypted, key_file=former.key_file)
             if former.is_folder and stored.address == former.address and stored.machine in ("", former.machine):
                 stored = evolve(stored, machine=former.machine, folder_id=former.folder_id)
                 if not (new_disk or take_over):
+                    _check_history(stored, history or not stored.is_repository)
                     await self._store_untested(found, stored, former)
                     await self._accept_for_new_target(name, encrypt, history)
-                    return (_keeps(stored),)
+                    return (words.keeps(stored),)
                 _check_history(stored, history)
                 has_settings = stored != evolve(former, former_owner="")
                 messages = await self._use_disk(found.mirror, stored, take_over, has_settings)
                 for each in (name, *turns.others_at(await self.records(), name, stored)):
                     await self._accept_for_new_target(each, encrypt, history)
                 return messages
-        stored, test = await self._prepare(
-            name, found.mirror.folder, found.details.left_out, stored, secrets, take_over, is_new=False, history=history
-        )
+        machine, verdict = await self._prepare(name, stored, secrets, history)
+        if is_new_place or verdict.owner:
+            _check_same_format(found, turns.next_name(await self.records(), name), stored, verdict)
+        await self._check_room(stored, verdict, found.mirror.folder, found.details.left_out)
+        stored = await self._as_tested(name, found.mirror.folder, stored, machine, verdict, take_over)
+        test = words.described(stored, format_of(stored), machine, verdict)
         if is_new_place and history and test.keeps_past is False:
-            raise lacks_history(stored.address)
+            raise lacks_history(stored.address, verdict.warning)
         await self._change(m.ConfigureMirror, name, None, stored, secrets, test.machine, (), ())
         await self._accept_for_new_target(name, encrypt, history)
-        return *test.messages, _who_copies(name, test.machine)
+        return *test.messages, words.who_copies(name, test.machine)
 
     async def _use_disk(
         self, mirror: m.Mirror, target: m.MirrorTarget, take_over: bool, has_settings: bool
@@ -349,7 +345,7 @@ class MirrorTargets(MirrorRecords):
         :param has_settings: the target has other settings than the stored one.
         """
         machine, verdict = await self._test(mirror.name, target, m.TargetSecrets(), prepares=True)
-        messages = _described(target, machine, verdict).messages
+        messages = words.described(target, format_of(target), machine, verdict).messages
         mirrors = await self.records()
         name = turns.mirror_of_disk(mirrors, target, verdict.folder_id)
         if name not in ("", mirror.name):
@@ -365,13 +361,16 @@ class MirrorTargets(MirrorRecords):
             name = holder  # its mark was made anew, or its mirror was removed to free space
         name = name or turns.next_name(mirrors, mirror.name)
 
-        await self._check_room(target, verdict, mirror.folder, (await self.find(mirror.name)).details.left_out)
+        found = await self.find(mirror.name)
+        if verdict.owner or verdict.folder_id != target.folder_id:
+            _check_same_format(found, name, target, verdict)
+        await self._check_room(target, verdict, mirror.folder, found.details.left_out)
         target = await self._as_tested(name, mirror.folder, target, machine, verdict, take_over)
         if name == mirror.name:
             await self._change(m.ConfigureMirror, name, None, target, m.TargetSecrets(), machine, (), ())
-            return *messages, _who_copies(name, machine)
+            return *messages, words.who_copies(name, machine)
         await self.add_disk(name, mirror.name, target)
-        return *_added_disk(name, mirror.name), *messages, _who_copies(name, machine)
+        return *words.added_disk(name, mirror.name), *messages, words.who_copies(name, machine)
 
     async def copy_now(self, name: str) -> None:
         """Have `dfs serve` begin a round of this mirror within seconds, instead of after its pause.  It does not wait
@@ -403,30 +402,12 @@ class MirrorTargets(MirrorRecords):
         )
 
     async def _prepare(
-        self,
-        name: str,
-        folder: str,
-        left_out: Collection[str],
-        target: m.MirrorTarget,
-        secrets: m.TargetSecrets,
-        take_over: bool,
-        is_new: bool,
-        history: bool = True,
-        key_ids: Collection[bytes] = (),
-    ) -> tuple[m.MirrorTarget, TargetTest]:
-        """Test a target for the mirror ``name`` of ``folder``, and complete it with what the test has found.
-
-        :param key_ids: of a new mirror's backup key.  A copy that has another key is refused, because the key that the
-            owner has saved would stop working with the next round.
-        """
+        self, name: str, target: m.MirrorTarget, secrets: m.TargetSecrets, history: bool
+    ) -> tuple[str, m.TargetVerdict]:
+        """Test a target that is about to be stored, as :meth:`_test` does.  A new mirror has the ``name`` ""."""
         _check_history(target, history)
-        machine, verdict = await self._test("" if is_new else name, target, secrets, prepares=history)
-        await self._check_room(target, verdict, folder, left_out)
-        tested = await self._as_tested(name, folder, target, machine, verdict, take_over)
-        if key_ids and verdict.key_id and verdict.key_id not in key_ids and not take_over:
-            hint = "give the key that you saved for it. If that is lost, give --take-over"
-            raise BadRequest(f"the backup in {target.address} was made with another backup key", hint)
-        return tested, _described(target, machine, verdict)
+        _check_keep(target, format_of(target))
+        return await self._test(name, target, secrets, prepares=history)
 
     async def _check_room(
         self, target: m.MirrorTarget, verdict: m.TargetVerdict, folder: str, left_out: Collection[str]
@@ -492,4 +473,8 @@ class MirrorTargets(MirrorRecords):
 
     async def _probe(self, target: m.MirrorTarget, secrets: m.TargetSecrets, prepares: bool) -> m.TargetVerdict:
         """Test a target in this process.  ``Mirrors`` provides this, because it may import dfs.client.sync."""
+        raise NotImplementedError
+
+    async def _key_file(self, key: BackupKey) -> bytes:
+        """Make the key file of a repository.  ``Mirrors`` provides this too."""
         raise NotImplementedError

@@ -17,7 +17,7 @@ from dfs.client.context.policies import Policies
 from dfs.client.context.read_rates import ReadRates
 from dfs.client.context.session import Session, is_dated
 from dfs.client.context.shared_memory import SMALL_FILE_RESERVE, SharedMemory
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IMachine
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.probes import large_messages_lost
 from dfs.protocol.connecting.tickets import TicketPool
@@ -100,7 +100,7 @@ class Context:
     :ivar idle_timeout: seconds without progress after which one transfer is given up and another replica tried.
     :ivar hedge_after: seconds without an answer after which a second replica is asked too.
     :ivar any_member: if set, it sends lookups of names and chunks to any member instead of the leader.
-    :ivar local_files, shared_memory: the short circuits to the chunk servers on this machine.
+    :ivar machine, local_files, shared_memory: the short circuits to the servers on this machine.
     :ivar renewed: by file, read grants that replace those in the chunk lists of files that are open for long.
     :ivar shunned: by chunk server, until when its shards are asked for last.
     :ivar decoding_memory: limits the reads that decode a range to DECODING_MEMORY bytes.
@@ -134,6 +134,7 @@ class Context:
     shunned: dict[str, float] = field(factory=dict)
     decoding_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(DECODING_MEMORY))
     long_streams: Semaphore = field(factory=lambda: Semaphore(LONG_STREAMS))
+    machine: IMachine | None = None
     local_files: LocalFiles | None = None
     shared_memory: SharedMemory | None = None
     coders: Semaphore = field()

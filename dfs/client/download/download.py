@@ -33,7 +33,7 @@ from dfs.client.progress import Meter
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly, SyncFailed
 from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock
 from dfs.protocol.messages import ChunkInfo, FileInfo
-from dfs.protocol.values import Properties
+from dfs.protocol.values import Properties, time_of
 from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import IThreads
@@ -110,7 +110,7 @@ def restore_properties(disk: IDisk, path: str, properties: Properties | None) ->
         with suppress(DiskError):  # FAT has no permissions
             disk.restore(path, 0, properties.mode)
         with suppress(DiskError):  # some file systems let nobody set the time
-            disk.restore(path, properties.modified_ns, 0)
+            disk.restore(path, time_of(properties), 0)
 
 
 def sync_folder(disk: IDisk, folder: str) -> None:

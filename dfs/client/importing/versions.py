@@ -40,7 +40,7 @@ from dfs.client.sync.s3 import Arrival, FromBucket
 from dfs.protocol.messages import ChunkInfo, Retention, Version
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import CHECKSUM, NOTHING, NodeState, Provenance
-from dfs.runtime.concurrency import for_each
+from dfs.runtime.concurrency import for_each, next_or
 from dfs.runtime.locks import Semaphore, locked
 
 ENCRYPTED = "x-amz-server-side-encryption"
@@ -367,7 +367,7 @@ class VersionImport:
         stored = self._stored("")
         last = ""
         has_rights = False
-        here = await anext(stored, None)
+        here = await next_or(stored, None)
         async for theirs in self._source.keys():
             if not has_rights and theirs[0].size is not None:
                 await self._source.check_rights(theirs[0])
@@ -384,15 +384,15 @@ class VersionImport:
                     ours = here.ours
                 elif not only_theirs:
                     yield here
-                here = await anext(stored, None)
+                here = await next_or(stored, None)
             yield Name(key, theirs, ours)
         while here is not None and not only_theirs:
             yield here
-            here = await anext(stored, None)
+            here = await next_or(stored, None)
 
     async def ours(self, key: str) -> list[Version]:
         """The versions that one name has in dfs now."""
-        found = await anext(self._stored(key), None)
+        found = await next_or(self._stored(key), None)
         return found.ours if found and found.key == key else []
 
     async def _stored(self, prefix: str) -> AsyncIterator[Name]:

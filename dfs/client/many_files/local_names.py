@@ -76,7 +76,9 @@ class LocalNames:
         self._threads = threads
         self._out = out
         self._folders: list[str] = []  # the parts of the latest path, without the last
-        self._levels: list[dict[str, tuple[str, ...]]] = [{}]  # of ``out`` and of these: the names by their folded form
+        # Of ``out`` and of these: the similar names, each with a slash, by the hash of their folded form.  A million
+        # names would take 90 MB more as tuples by that form.
+        self._levels: list[dict[int, str]] = [{}]
 
     async def claim(self, relative: str) -> None:
         """Take a path below ``out``.  Raises LocalFileError if the disk cannot tell it from one that was taken."""
@@ -91,11 +93,12 @@ class LocalNames:
         await self._claim(last)
 
     async def _claim(self, name: str) -> None:
-        key = folded(name)
-        similar = self._levels[-1].get(key, ())
+        key = hash(folded(name))
+        known = self._levels[-1].get(key, "")
+        similar = known.split("/")[:-1]
         if name in similar:
             return
         if similar:
             folder = posixpath.join(self._out, *self._folders)
             await self._threads.run(_check_apart, self._disk, folder, name, similar)
-        self._levels[-1][key] = (*similar, name)
+        self._levels[-1][key] = f"{known}{name}/"

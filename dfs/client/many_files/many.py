@@ -26,7 +26,7 @@ from dfs.client.results import Pair as Pair
 from dfs.client.small.coalesce import Coalescer
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.transfer import get_small, open_small, read_local
-from dfs.client.small.write_files import MAX_GROUP, Write, sync_file, write_files
+from dfs.client.small.write_files import GROUP_SECONDS, MAX_GROUP, Write, sync_file, write_files
 from dfs.client.upload.begin import (
     REPLACE,
     UploadOptions,
@@ -47,9 +47,6 @@ from dfs.protocol.messages import ChunkInfo, FileInfo, GetFile, OpenedFile
 from dfs.protocol.values import NOTHING, Properties, file_digest
 from dfs.runtime.concurrency import gather
 from dfs.runtime.locks import Lock, Semaphore, locked
-
-GROUP_SECONDS = 0.5
-"""How long small files wait at most for others to share their sync."""
 
 type OnFileDone = Callable[[Ended], None]
 type PathOf = Callable[[FileInfo], Awaitable[str]]

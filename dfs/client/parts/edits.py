@@ -65,6 +65,7 @@ from dfs.protocol.values import (
 from dfs.runtime.concurrency import gather
 
 PARALLEL_PARTS = 8
+FIRST_PART = 1
 MAX_SLICE = 256 << 10  # bytes of a range for which a source gives ``bytes``
 SWEEPS = 8  # searches for half unused content, on average, while all bytes of a file are replaced once
 MAX_SWEPT = 16_384  # pieces that one of them stores again
@@ -79,13 +80,28 @@ class Shared(NamedTuple):
     offset: int
 
 
+class SentAhead(NamedTuple):
+    """The bytes of an edited file from ``start`` on, which were sent while it was being written.
+
+    :ivar upload: the edit goes on with it.  It was begun with the edit's name, replication and draft.
+    :ivar part: has the bytes.  Its number is FIRST_PART.
+    """
+
+    start: int
+    upload: MultipartUpload
+    part: Part
+
+
 class Piece(NamedTuple):
-    """A range of the new version.  It is sent, unless it is a hole or lies within a ``shared`` range."""
+    """A range of the new version.  It is sent, unless it is a hole, was sent ahead, or lies within a ``shared``
+    range.
+    """
 
     start: int
     end: int
     shared: Shared | None = None
     is_hole: bool = False
+    is_ahead: bool = False
 
     @property
     def length(self) -> int:
@@ -93,7 +109,11 @@ class Piece(NamedTuple):
 
     @property
     def is_sent(self) -> bool:
-        return self.shared is None and not self.is_hole
+        return self.shared is None and not (self.is_hole or self.is_ahead)
+
+    def is_like(self, other: Piece) -> bool:
+        """Whether the bytes of two pieces have one origin."""
+        return self.shared is other.shared and (self.is_hole, self.is_ahead) == (other.is_hole, other.is_ahead)
 
     @property
     def offset(self) -> int:
@@ -107,8 +127,8 @@ class Edit:
 
     :ivar version: the version that it replaces, or 0 for a new file.
     :ivar shared: its ranges that the cluster has already, in order.
-    :ivar source: gives the bytes of any range outside ``holes``, from its start to its end.  It gives ``bytes`` for at
-        most MAX_SLICE.  It is called for several ranges at once.
+    :ivar source: gives the bytes of any range outside ``holes`` and ``ahead``, from its start to its end.  It gives
+        ``bytes`` for at most MAX_SLICE.  It is called for several ranges at once.
     :ivar holes: the start and the end of its ranges that are zeros, and are not to be stored.
     """
 
@@ -122,6 +142,7 @@ class Edit:
     chunk_size: int | None = None
     draft: Draft | None = None
     holes: Sequence[tuple[int, int]] = ()
+    ahead: SentAhead | None = None
 
     def is_own(self, piece: Piece) -> bool:
         """Whether a piece is shared with the version that this edit replaces."""
@@ -136,6 +157,8 @@ def cut(edit: Edit) -> list[Piece]:
     """The pieces of the new version, if it shares all that it can.  Raises BadRequest."""
     known = [Piece(each.start, each.end, each) for each in edit.shared]
     known += [Piece(start, end, is_hole=True) for start, end in edit.holes]
+    if edit.ahead is not None:
+        known.append(Piece(edit.ahead.start, edit.ahead.start + edit.ahead.part.size, is_ahead=True))
     pieces: list[Piece] = []
     at = 0
     for piece in sorted(known, key=lambda each: (each.start, each.end)):
@@ -168,7 +191,7 @@ def _joined(pieces: Iterable[Piece]) -> list[Piece]:
     """Drop the empty pieces, and join the neighbours that are of one kind."""
     joined: list[Piece] = []
     for piece in (each for each in pieces if each.length):
-        is_same = bool(joined) and joined[-1].shared is piece.shared and joined[-1].is_hole == piece.is_hole
+        is_same = bool(joined) and joined[-1].is_like(piece)
         joined.append(piece._replace(start=joined.pop().start) if is_same else piece)
     return joined
 
@@ -238,7 +261,8 @@ class Editor:
     async def _store(self, edit: Edit, plan: EditPlan, pieces: Sequence[Piece]) -> FileInfo:
         sent = sum(piece.length for piece in pieces if piece.is_sent)
         shares_others = any(piece.shared and not edit.is_own(piece) for piece in pieces)
-        if plan.takes_patch and 0 < sent <= MAX_MEDIUM and len(pieces) <= MAX_PATCH and not shares_others:
+        is_small = 0 < sent <= MAX_MEDIUM and len(pieces) <= MAX_PATCH
+        if plan.takes_patch and is_small and not shares_others and edit.ahead is None:
             return await self._store_patch(edit, pieces)
         return await self._store_parts(edit, pieces, self._complete_ranges)
 
@@ -316,6 +340,8 @@ class Editor:
     ) -> FileInfo:
         if len(pieces) > MAX_EDIT_RANGES:
             raise BadRequest(f"an edit has at most {MAX_EDIT_RANGES} ranges, not {len(pieces)}")
+        if edit.ahead is not None:  # its sender aborts the upload, which has the only copy of those bytes
+            return await complete(edit, edit.ahead.upload, pieces)
         upload = await self._multipart.begin(edit.name, edit.properties, edit.replication, draft=edit.draft)
         try:
             return await complete(edit, upload, pieces)
@@ -327,8 +353,10 @@ class Editor:
 
     async def _complete_ranges(self, edit: Edit, upload: MultipartUpload, pieces: Sequence[Piece]) -> FileInfo:
         """Make a part of each shared file, and parts of the sent pieces.  The file consists of ranges of these."""
-        numbers = iter(range(1, MAX_EDIT_RANGES))
+        numbers = iter(range(FIRST_PART + (edit.ahead is not None), MAX_EDIT_RANGES))
         chosen = {piece.start: ChosenPart(0, 0, 0, piece.length) for piece in pieces if piece.is_hole}
+        if (ahead := edit.ahead) is not None:
+            chosen[ahead.start] = ChosenPart(ahead.part.number, ahead.part.version, 0, ahead.part.size)
         files = {piece.shared.file.file_id: piece.shared.file for piece in pieces if piece.shared}
         copied: dict[FileId, Part | None] = {}
 
@@ -350,7 +378,8 @@ class Editor:
         await self._in_parallel(send, packed([piece for piece in pieces if piece.start not in chosen]))
 
         ranges = tuple(chosen[piece.start] for piece in pieces)
-        return await self._multipart._complete(upload, ranges, None, edit.version or NOTHING, is_edit=True)
+        properties = with_checksums(edit.properties, None) if edit.ahead else None  # newer than those of its begin
+        return await self._multipart._complete(upload, ranges, properties, edit.version or NOTHING, is_edit=True)
 
     async def _complete_whole_parts(self, edit: Edit, upload: MultipartUpload, pieces: Sequence[Piece]) -> FileInfo:
         """Make a part of each piece, for a cluster that knows neither trees nor holes."""

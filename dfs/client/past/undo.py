@@ -30,7 +30,7 @@ from dfs.protocol.errors import (
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import FolderRemoval
 from dfs.protocol.values import NOTHING, Properties, with_checksums
-from dfs.runtime.concurrency import gather
+from dfs.runtime.concurrency import gather, next_or
 
 PARALLEL_STEPS = 32  # steps of an undo
 BATCH_SIZE = 1000  # differences that are written together
@@ -132,15 +132,15 @@ def differs(found: Difference) -> bool:
 
 async def compare_listings(old: AsyncIterator[FileInfo], new: AsyncIterator[FileInfo]) -> AsyncIterator[Difference]:
     """Yield the names that differ between two listings, which are in byte order."""
-    left = await anext(old, None)
-    right = await anext(new, None)
+    left = await next_or(old, None)
+    right = await next_or(new, None)
     while left or right:
         name = min((info.name for info in (left, right) if info), key=str.encode)
         found = Difference(name, *(info if info and info.name == name else None for info in (left, right)))
         if differs(found):
             yield found
-        left = await anext(old, None) if found.before else left
-        right = await anext(new, None) if found.after else right
+        left = await next_or(old, None) if found.before else left
+        right = await next_or(new, None) if found.after else right
 
 
 @frozen

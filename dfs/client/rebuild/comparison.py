@@ -9,6 +9,7 @@ from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import FileInfo, Survey, SurveyPage
 from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.values import LOST
+from dfs.runtime.concurrency import next_or
 
 PAGE_SIZE = 500
 
@@ -58,20 +59,20 @@ async def compared_files(ask: Ask, lists: ReplicaLists, ids: range) -> AsyncIter
     :param ask: sends a request to the leader.
     """
     recorded_files = _recorded_files(ask, ids)
-    recorded = await anext(recorded_files, None)
+    recorded = await next_or(recorded_files, None)
     async for file_id, rows in lists.indexed_files(ids):
         while recorded is not None and recorded.info.file_id < file_id:
             yield ComparedFile(recorded.info.file_id, recorded, ())
-            recorded = await anext(recorded_files, None)
+            recorded = await next_or(recorded_files, None)
         if recorded is not None and recorded.info.file_id == file_id:
             yield ComparedFile(file_id, recorded, rows)
-            recorded = await anext(recorded_files, None)
+            recorded = await next_or(recorded_files, None)
         else:
             yield ComparedFile(file_id, None, rows)
 
     while recorded is not None:
         yield ComparedFile(recorded.info.file_id, recorded, ())
-        recorded = await anext(recorded_files, None)
+        recorded = await next_or(recorded_files, None)
 
 
 async def _recorded_files(ask: Ask, ids: range) -> AsyncIterator[RecordedFile]:

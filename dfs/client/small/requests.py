@@ -213,8 +213,13 @@ class SharedRequests:
                 GETS_AT_ONCE,
             )
         )
-        self._deletes: Coalescer[GetFile, FileInfo | Refusal] = Coalescer(
-            reactor, partial(cls._send_deletes, weak), lambda part: None, _name_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES
+        self._deletes: Coalescer[tuple[GetFile, int], FileInfo | Refusal] = Coalescer(
+            reactor,
+            partial(cls._send_deletes, weak),
+            lambda part: None,
+            lambda part: _name_bytes(part[0]),
+            MAX_TOGETHER,
+            MAX_REQUEST_BYTES,
         )
         self._opens: Coalescer[GetFile, OpenedFile] = Coalescer(
             reactor, partial(cls._send_opens, weak), lambda part: None, _name_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES
@@ -264,10 +269,13 @@ class SharedRequests:
             self._under_way -= 1
             self._reserves.schedule_flush()
 
-    async def delete(self, file: GetFile) -> FileInfo:
-        """Delete a file, and return its FileInfo.  Raises FileNotFound, or any other error of the metadata servers."""
+    async def delete(self, file: GetFile, version: int = 0) -> FileInfo:
+        """Delete a file, and return its FileInfo.  Raises FileNotFound, or any other error of the metadata servers.
+
+        :param version: unless it is 0, the name must have this version.  Servers of 0.8.0 refuse that.
+        """
         budget = RetryBudget(self.context)
-        while isinstance(outcome := await self._deletes.add(file), Refusal):
+        while isinstance(outcome := await self._deletes.add((file, version)), Refusal):
             error = error_of(outcome)
             if error.advice is Advice.FAIL:
                 raise error
@@ -345,10 +353,11 @@ class SharedRequests:
             shared.hold_off("the servers did not store a batch from it")
         return [(file_id, answer) for file_id in as_many(answer.ids, parts)]
 
-    async def _send_deletes(self, parts: Sequence[GetFile]) -> Sequence[FileInfo | Refusal]:
-        files = tuple(parts)
+    async def _send_deletes(self, parts: Sequence[tuple[GetFile, int]]) -> Sequence[FileInfo | Refusal]:
+        files, versions = zip(*parts, strict=True)
+        versions = versions if any(versions) else ()
         answer = await self.context.mutate(
-            lambda operation: DeleteFiles(operation, files), FilesDeleted, repeatable=False
+            lambda operation: DeleteFiles(operation, files, versions=versions), FilesDeleted, repeatable=False
         )
         return [outcome.info or _refused(outcome.refusal) for outcome in as_many(answer.outcomes, parts)]
 

@@ -7,7 +7,7 @@ A group shares two syncs, where the file system allows that: one for all bytes, 
 """
 
 import posixpath
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 
 from attrs import define
@@ -32,10 +32,16 @@ from dfs.protocol.values import Properties
 MAX_GROUP = 128
 """Files that are synced together.  Each holds two descriptors until then."""
 
+GROUP_SECONDS = 0.5
+"""How long small files wait at most for others to share their sync."""
+
 
 @record
 class Write:
-    """A small file to write."""
+    """A small file to write.
+
+    :ivar finish: is called with the path of the temporary file when that is whole, before it gets its time and mode.
+    """
 
     path: str
     content: bytes
@@ -43,6 +49,7 @@ class Write:
     force: bool
     skip_same: bool
     properties: Properties | None = None
+    finish: Callable[[str], None] | None = None
 
 
 @define
@@ -172,6 +179,8 @@ def _give_name(disk: IDisk, step: _Step) -> None:
     assert step.file is not None
     step.file.close()  # a network file system may tell only here that it is full
     if step.partial:
+        if step.write.finish:
+            step.write.finish(step.partial)
         restore_properties(disk, step.partial, step.properties)
         disk.rename(step.partial, step.write.path)
         step.partial = ""

@@ -16,7 +16,7 @@ s3               the routes to and from a bucket
 sender           sends a file to a bucket, whole or in parts
 open_uploads     the notes by which an upload in parts is resumed or aborted
 download         reads an object, and verifies it
-encryption       a file as the object of an encrypted mirror
+encryption       the format of an encrypted mirror's objects
 decryption       reads and verifies such an object
 cluster          the route to another cluster, which a mirror takes
 bucket           the calls to an S3 service, and their errors

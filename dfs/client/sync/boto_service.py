@@ -5,6 +5,7 @@ boto3 finds endpoint and credentials, and signs.  It sends each request once.
 
 import hashlib
 import os
+from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
@@ -40,6 +41,7 @@ from dfs.client.sync.bucket import (
     Service,
     ServiceFailed,
     Unsupported,
+    md5_of,
 )
 from dfs.client.sync.options import ServiceKeys
 from dfs.client.sync.retries import RetryLimits
@@ -170,9 +172,11 @@ class BotoService(Service):
         self.access_key: Callable[[], str] = lambda: credentials.access_key  # it may block
         self.url = self.client.meta.endpoint_url
 
-        for operation in ("PutObject", "CreateMultipartUpload"):
+        for operation in ("PutObject", "CreateMultipartUpload", "CopyObject"):
             self.client.meta.events.register(f"provide-client-params.s3.{operation}", _keep_headers)
             self.client.meta.events.register(f"before-call.s3.{operation}", _send_headers)
+        for operation in ("PutBucketLifecycleConfiguration", "PutBucketVersioning"):
+            self.client.meta.events.register(f"before-call.s3.{operation}", _send_md5)
         self.client.meta.events.register("provide-client-params.s3.GetObject", _keep_resource)
         self.client.meta.events.register("before-call.s3.GetObject", _ask_for_resource)
         self.client.meta.events.register_first("choose-signer.s3.GetObject", _sign_unless_token)
@@ -323,11 +327,18 @@ def _keep_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> 
     """A hook of boto3 that takes our parameter ``Headers`` aside, to be sent as it is. boto3 would refuse metadata that
     is not ASCII, and parse Expires.
     """
-    context["dfs_headers"] = params.pop("Headers")
+    context["dfs_headers"] = params.pop("Headers", {})
 
 
 def _send_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
     params["headers"].update(context["dfs_headers"])
+
+
+def _send_md5(params: dict[str, Any], **_: Any) -> None:
+    """Send Content-MD5 in place of boto3's CRC32.  MinIO demanded it until 2024, and some services refuse the other."""
+    params["headers"]["Content-MD5"] = b64encode(md5_of(params["body"])).decode()
+    params["headers"].pop("x-amz-sdk-checksum-algorithm", None)
+    params["context"].get("checksum", {}).pop("request_algorithm", None)
 
 
 def _keep_resource(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:

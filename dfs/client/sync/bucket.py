@@ -387,6 +387,17 @@ class Bucket:
                 if key_of(found) == key:
                     yield self._listed(found)[1]
 
+    async def first_versions(self) -> Listing:
+        """Yield the oldest version of every object, also of a deleted one."""
+        oldest = None
+        async for page in self._version_pages(self.prefix):
+            for found in page.get("Versions", ()):  # by key, and then newest first
+                if oldest and oldest["Key"] != found["Key"]:
+                    yield self._listed(oldest)
+                oldest = found
+        if oldest:
+            yield self._listed(oldest)
+
     async def _version_pages(self, prefix: str) -> AsyncIterator[Any]:
         """Yield the pages of a listing of versions.  Raises Refused if the service has none as S3 has."""
         after: dict[str, str] = {}
@@ -432,15 +443,20 @@ class Bucket:
         return bool(answer.get("Status") == "Enabled")
 
     async def _present(self) -> Listing:
+        async for page in self.pages():
+            for found in sorted(page, key=key_of):
+                yield self._listed(found)
+
+    async def pages(self, **more: int) -> AsyncIterator[list[dict[str, Any]]]:
+        """Yield the pages of a listing of the present objects, as the service gives them."""
         after: dict[str, str] = {}
         while True:
-            page = await self.service.call("list_objects_v2", Bucket=self.name, Prefix=self.prefix, **after)
+            page = await self.service.call("list_objects_v2", Bucket=self.name, Prefix=self.prefix, **after, **more)
             token = page.get("NextContinuationToken")
             is_cut = page.get("IsTruncated") and (not token or token == after.get("ContinuationToken"))
             if "IsTruncated" not in page or is_cut:
                 raise Refused(f"{self.service.url} does not list objects as S3 does (ListObjectsV2)", ADDRESS_HINT)
-            for found in sorted(page.get("Contents", ()), key=key_of):
-                yield self._listed(found)
+            yield page.get("Contents", [])
             if not page["IsTruncated"]:
                 return
             after = {"ContinuationToken": token}

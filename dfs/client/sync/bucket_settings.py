@@ -26,6 +26,7 @@ from dfs.protocol.messages.folders import MAX_RULES
 from dfs.protocol.messages.public import merged
 from dfs.protocol.redundancy import Policy
 from dfs.protocol.values import TAG, Properties
+from dfs.runtime.concurrency import next_or
 
 type Granted = tuple[m.Rule | m.Statement, ...]
 
@@ -59,7 +60,7 @@ class Stored:
     async def read(cls, client: BaseClient, folder: str) -> Stored:
         """Fetch all settings of a top folder from the cluster.  This needs only the rights to read and list."""
         settings = (await client.folders.info(folder)).settings
-        usage = await anext(client.folders.usage(folder), None)
+        usage = await next_or(client.folders.usage(folder), None)
         quota = usage.quota if usage is not None and usage.folder == folder else None
         expiry = await client.folders.expiry(folder)
         return cls(settings, quota, expiry, await client.notify.rules(folder))

@@ -24,8 +24,8 @@ from dfs.client.sync.last_run import Seen
 from dfs.client.upload.sources import known_properties
 from dfs.disk.real import PERMISSIONS
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import LINK, Properties
-from dfs.runtime.concurrency import gather
+from dfs.protocol.values import LINK, Properties, time_of
+from dfs.runtime.concurrency import gather, next_or
 
 BATCH_NAMES = 256
 """Names of flat sides that are compared side by side."""
@@ -133,7 +133,7 @@ def _local_entry(found: os.DirEntry[str]) -> tuple[str, Entry]:
         return f"{found.name}/", Entry()
     if modes.S_ISREG(stat.st_mode):
         known = known_properties(stat.st_mtime_ns, modes.S_IMODE(stat.st_mode))
-        return found.name, Entry(stat.st_size, known.modified_ns, known.mode, changed_ns=stat.st_ctime_ns)
+        return found.name, Entry(stat.st_size, time_of(known), known.mode, changed_ns=stat.st_ctime_ns)
     return found.name, Entry(skipped=Skipped(found.path, "is not a regular file"))
 
 
@@ -152,7 +152,7 @@ async def stored_level(client: BaseClient, folder: str) -> Level:
             size = 0 if link else info.size
             changed_ns = info.last_change_ms * 10**6
             described = evolve(info, properties=kept)
-            found[info.name] = Entry(size, kept.modified_ns, kept.mode, link, described, changed_ns=changed_ns)
+            found[info.name] = Entry(size, time_of(kept), kept.mode, link, described, changed_ns=changed_ns)
         for name, entry in found.items():
             own = name.removeprefix(folder)
             if own in ("/", ".", "./", "..", "../") or "\0" in entry.link or (not own and entry.size):
@@ -168,13 +168,13 @@ async def _flattened(walk: Walk) -> AsyncIterator[Step]:
     """The steps of a walk and of the walks in it.  Folders can be nested deeper than Python's calls."""
     walks = [walk]
     while walks:
-        found = await anext(walks[-1], None)
+        found = await next_or(walks[-1], None)
         if found is None:
             walks.pop()
         elif isinstance(found, Change | Swap | Skipped):
             yield found
         elif isinstance(found, Tail):
-            rest = await anext(walks[-1], None)
+            rest = await next_or(walks[-1], None)
             assert rest is None, "a tail must be the end of its walk"
             walks[-1] = found.walk
         else:
@@ -428,7 +428,8 @@ class FlatComparison:
 
     async def would_empty(self) -> bool:
         """Whether the source has nothing to copy while the target has something to delete."""
-        return not await anext(self._listed(self.source), None) and bool(await anext(self._listed(self.target), None))
+        has_source = bool(await next_or(self._listed(self.source), None))
+        return not has_source and bool(await next_or(self._listed(self.target), None))
 
     async def _find_differing(self, changes: list[Change], differing: set[int]) -> None:
         """Ask ``is_same`` about each change, in parallel, and add the hashes of the paths that differ to
@@ -447,20 +448,20 @@ class FlatComparison:
         source = self._listed(self.source)
         target = self._listed(self.target)
         batch = []
-        new = await anext(source, None)
-        old = await anext(target, None)
+        new = await next_or(source, None)
+        old = await next_or(target, None)
         while new or (old and self.delete):
             if new and old and new[0] == old[0]:
                 batch.append(Change("same" if new[1].size == old[1].size else "copy", *new, old[1]))
-                new = await anext(source, None)
-                old = await anext(target, None)
+                new = await next_or(source, None)
+                old = await next_or(target, None)
             elif new and (not old or new[0] < old[0]):
                 batch.append(Change("copy", *new))
-                new = await anext(source, None)
+                new = await next_or(source, None)
             elif old:
                 if self.delete and self.is_visible(old[0]):
                     batch.append(Change("delete", *old))
-                old = await anext(target, None)
+                old = await next_or(target, None)
             if len(batch) == BATCH_NAMES:
                 yield batch
                 batch = []

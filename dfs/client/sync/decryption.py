@@ -6,10 +6,11 @@ from dfs.client.errors import FileNotFound
 from dfs.client.sync.bucket import Bucket
 from dfs.client.sync.compare import Entry
 from dfs.client.sync.download import Download
-from dfs.client.sync.encryption import Encryption, Tampered, listed_size, tampered
+from dfs.client.sync.encryption import SEALED, Encryption, Summary, Tampered, listed_size, tampered
 from dfs.protocol.security import age
 
 CHANGED = "its object is damaged, or somebody has changed it"
+NO_RECORD = "the disk's index has no line for it, perhaps because the index is damaged, and it cannot be read without"
 
 
 async def plain_entry(bucket: Bucket, encryption: Encryption, path: str, entry: Entry) -> Entry:
@@ -29,17 +30,31 @@ async def plain_entry(bucket: Bucket, encryption: Encryption, path: str, entry: 
     return evolve(entry, size=size, stored_size=entry.size)
 
 
+def _summary_in(head: bytes, place: str, stored_size: int) -> Summary:
+    """What the beginning of an object tells without its metadata.  The keys of its place still prove its bytes."""
+    if (size := listed_size(place, stored_size)) is None:
+        raise tampered(NO_RECORD)
+    return Summary(place, head[-age.NONCE_LENGTH :], size, 0, "")
+
+
 class Decryption:
     """Reads a file out of the download of its object, and gives no byte before it is verified.  It has the calls of a
     Download.  Everything here blocks, and raises Tampered.
+
+    :param is_on_disk: the object's metadata lies in an index, which may be damaged.  The file then has no record.
     """
 
     lacks_parts = False
     is_verified = True
 
-    def __init__(self, download: Download, encryption: Encryption, place: str) -> None:
+    def __init__(self, download: Download, encryption: Encryption, place: str, is_on_disk: bool = False) -> None:
         self._download = download
-        summary = encryption.summary(place, download.headers)
+        head = b""
+        if is_on_disk and SEALED not in download.headers:
+            head = download.read(age.USUAL_HEAD)
+            summary = _summary_in(head, place, download.size)
+        else:
+            summary = encryption.summary(place, download.headers)
         if download.size != summary.stored_size:
             how = "cut" if download.size < summary.stored_size else "changed"
             raise tampered(f"its object was {how}: it has {download.size} bytes, not {summary.stored_size}")
@@ -54,9 +69,11 @@ class Decryption:
         self._unread = b""  # the verified bytes from ``done`` on
         if summary.has_body:
             try:
-                self.headers, self._payload = encryption.open_head(summary, download.read(summary.head_size))
+                self.headers, self._payload = encryption.open_head(summary, head or download.read(summary.head_size))
             except age.Inauthentic:
-                raise tampered(CHANGED) from None
+                raise tampered(CHANGED if summary.record else NO_RECORD) from None
+            if not summary.record:
+                self.headers = {}
             if not self.size:  # nobody will read
                 self._decrypt(0, 1)
 

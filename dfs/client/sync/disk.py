@@ -20,7 +20,7 @@ from dfs.client.sync.compare import Change, Level, local_level, stored_level
 from dfs.client.sync.route import Route
 from dfs.disk.real import RealDisk
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import LINK, Properties
+from dfs.protocol.values import LINK, Properties, with_time
 
 
 @frozen
@@ -91,7 +91,7 @@ class FromDisk(DiskRoute):
     async def touch(self, change: Change) -> None:
         if change.former is not None and (info := change.former.info) is not None:
             kept = (info.properties or Properties()).changed({LINK: None})
-            properties = evolve(kept, modified_ns=change.entry.modified_ns, mode=change.entry.mode)
+            properties = with_time(evolve(kept, mode=change.entry.mode), change.entry.modified_ns)
             await self.client.set_properties(info.name, properties, if_version=info.file_id)
 
     async def remove(self, change: Change) -> bool:
@@ -123,7 +123,7 @@ class ToDisk(DiskRoute):
         await self.runtime.threads.run(self._make, change)
 
     async def touch(self, change: Change) -> None:
-        properties = Properties(change.entry.modified_ns, change.entry.mode)
+        properties = with_time(Properties(mode=change.entry.mode), change.entry.modified_ns)
         await self.runtime.threads.run(lambda: restore_properties(RealDisk(), self._path(change.path), properties))
 
     async def remove(self, change: Change) -> bool:

@@ -1,6 +1,7 @@
-"""Turns a file into the object of an encrypted mirror, and that object's headers back into the file's.  Pure.
+"""The object of an encrypted mirror, and how its headers are turned back into the file's.  Pure.
 
-The object is a file of age.  Its only metadata is SEALED, in base64, which stands for all that objects.py would send:
+dfs.client.backup.target.age_writer makes such objects.  Each is a file of age.
+Its only metadata is SEALED, in base64, which stands for all that objects.py would send:
 
 ======  =====  ======================================================================
 offset  bytes  meaning
@@ -29,29 +30,24 @@ The marker of a folder stays an empty object, because some services take no othe
 import hashlib
 import hmac
 import struct
-from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Iterator, Mapping
-from itertools import pairwise
+from base64 import urlsafe_b64decode
+from collections.abc import Mapping
 
-from attrs import evolve, field, frozen
+from attrs import field, frozen
 
 from dfs.client.errors import ChunkUnreadable
-from dfs.client.s3_formats.s3_metadata import DEFAULT_TYPE, META
+from dfs.client.s3_formats.s3_metadata import META
 from dfs.client.sync import objects
-from dfs.protocol.messages import FileInfo
 from dfs.protocol.security import age
 from dfs.protocol.security.mirror_keys import FileKeys, MirrorKey
 
 SEALED = f"{META}dfs-sealed"
-MAX_RECORD = 1280
-"""Bytes of a record that fit into SEALED."""
 
-_VERSION = b"\x01"
-_MOVED_VERSION = b"\x02"
+VERSION = b"\x01"
+MOVED_VERSION = b"\x02"
 _KEYS_LENGTH = age.FILE_KEY_LENGTH + 32
 _SALT_END = 1 + age.NONCE_LENGTH
-_FIELDS = struct.Struct(">16sQI")
-_PADDING = 256  # records are padded to a multiple of this
+FIELDS = struct.Struct(">16sQI")
 
 
 class Tampered(ChunkUnreadable):
@@ -105,46 +101,6 @@ class Summary:
 
 
 @frozen
-class Encrypted:
-    """The object of one file, of which any range can be made, any number of times."""
-
-    headers: dict[str, str]
-    size: int
-    head: bytes
-    payload: age.Payload
-
-    def _chunks(self, offset: int, length: int) -> range:
-        """The indexes of the chunks that a range of the object touches."""
-        start = max(0, offset - len(self.head))
-        end = max(0, offset + length - len(self.head))
-        return range(start // age.SEALED_CHUNK, -(-end // age.SEALED_CHUNK))
-
-    def source_of(self, offset: int, length: int) -> tuple[int, int]:
-        """The offset and the length of the file's bytes from which a range of the object is made."""
-        chunks = self._chunks(offset, length)
-        start = chunks.start * age.CHUNK
-        return start, min(chunks.stop * age.CHUNK, self.payload.size) - start
-
-    def steps(self, offset: int, length: int, step: int) -> Iterator[tuple[int, int]]:
-        """Split a range of the object where the file's offset is a multiple of ``step``, which is one of age.CHUNK.
-        Yields the offset and the length of each piece.
-        """
-        stride = step // age.CHUNK * age.SEALED_CHUNK
-        first = len(self.head) + (max(0, offset - len(self.head)) // stride + 1) * stride
-        for start, end in pairwise((offset, *range(first, offset + length, stride), offset + length)):
-            yield start, end - start
-
-    def make(self, offset: int, length: int, plain: bytes) -> Iterator[bytes]:
-        """Make a range of the object, in pieces, from the bytes that :meth:`source_of` names."""
-        chunks = self._chunks(offset, length)
-        yield self.head[offset : offset + length]
-        start = len(self.head) + chunks.start * age.SEALED_CHUNK
-        for piece in self.payload.encrypt(chunks.start, plain) if chunks else ():
-            yield piece[max(0, offset - start) : offset + length - start]
-            start += len(piece)
-
-
-@frozen
 class Encryption:
     """The encryption of the copy that begins at the prefix ``top`` of its bucket."""
 
@@ -156,53 +112,14 @@ class Encryption:
         assert object_key.startswith(self.top)
         return object_key.removeprefix(self.top)
 
-    def fingerprint(self, place: str, info: FileInfo) -> bytes:
-        """A MAC of all that is encrypted for a file.  Without the key, no guess can be checked against it.
-
-        The digest alone does not decide the bytes: it may be made of XXH3 hashes, for which a writer can find
-        collisions.  But the cluster never gives one id to other bytes.
-        """
-        file_id = info.origin or info.file_id
-        contents = file_id.to_bytes(8), info.digest, info.size.to_bytes(8)
-        return self.key.mac("fingerprint", place.encode(), *contents, _record_of(info).encode())
-
-    def encrypt(self, place: str, info: FileInfo, seed: bytes) -> Encrypted:
-        """Prepare the object of a file.  The same file and random ``seed`` give the same object."""
-        salt = self.key.salt(seed, self.fingerprint(place, info))
-        record = _record_of(info)
-        stanza = b""
-        if len(record) > MAX_RECORD:
-            padded = record.encode().ljust(_stanza_length(len(record), info.size) - age.TAG, b"\0")
-            stanza = age.encrypt(self.key.derive("stanza", salt), padded)
-            record = objects.short_record(record)
-
-        summary = Summary(place, salt, info.size, len(stanza), record)
-        headers = {"Content-Type": DEFAULT_TYPE, SEALED: self._seal(summary)}
-        keys = self.key.file_keys("file", salt, place)
-        return Encrypted(headers, summary.stored_size, keys.head(stanza), keys.payload(info.size))
-
-    def moved(self, summary: Summary, place: str) -> dict[str, str]:
-        """The headers with which the bytes of an object are valid at another place."""
-        keys = self._file_keys(summary)
-        moved = evolve(summary, place=place, moved_keys=keys.file_key + keys.ephemeral)
-        return {"Content-Type": DEFAULT_TYPE, SEALED: self._seal(moved)}
-
-    def _file_keys(self, summary: Summary) -> FileKeys:
+    def file_keys(self, summary: Summary) -> FileKeys:
         if keys := summary.moved_keys:
             return FileKeys(self.key.recipient, summary.salt, keys[: age.FILE_KEY_LENGTH], keys[age.FILE_KEY_LENGTH :])
         return self.key.file_keys("file", summary.salt, summary.place)
 
-    def _record_key(self, salt: bytes, place: str, is_moved: bool) -> bytes:
+    def record_key(self, salt: bytes, place: str, is_moved: bool) -> bytes:
         """The key of SEALED.  Its nonce is fixed, so each place of a moved object needs another key."""
         return self.key.derive("moved record", salt, place) if is_moved else self.key.derive("record", salt)
-
-    def _seal(self, summary: Summary) -> str:
-        is_moved = bool(summary.moved_keys)
-        record = summary.record.encode()
-        plain = _FIELDS.pack(_hash(summary.place), summary.size, summary.stanza_length) + summary.moved_keys
-        plain += record + bytes(-len(record) % _PADDING)
-        sealed = age.encrypt(self._record_key(summary.salt, summary.place, is_moved), plain)
-        return urlsafe_b64encode((_MOVED_VERSION if is_moved else _VERSION) + summary.salt + sealed).decode()
 
     def summary(self, place: str, headers: Mapping[str, str]) -> Summary:
         """Decrypt the metadata of the object at a place.  Raises Tampered."""
@@ -211,26 +128,26 @@ class Encryption:
             raise Tampered("its object lacks the mirror's metadata, so somebody else has written it", hint)
         try:
             data = urlsafe_b64decode(headers[SEALED])
-            is_moved = data.startswith(_MOVED_VERSION)
-            if not (is_moved or data.startswith(_VERSION)):
+            is_moved = data.startswith(MOVED_VERSION)
+            if not (is_moved or data.startswith(VERSION)):
                 raise age.Inauthentic
             salt = data[1:_SALT_END]
-            plain = age.decrypt(self._record_key(salt, place, is_moved), data[_SALT_END:])
+            plain = age.decrypt(self.record_key(salt, place, is_moved), data[_SALT_END:])
         except ValueError, age.Inauthentic:
             raise tampered("the metadata of its object is damaged, or somebody has changed it") from None
 
-        place_hash, size, stanza_length = _FIELDS.unpack_from(plain)
-        if place_hash != _hash(place):
+        sealed_for, size, stanza_length = FIELDS.unpack_from(plain)
+        if sealed_for != place_hash(place):
             raise tampered("its object is the copy of another file, so somebody has swapped or moved it")
-        keys_end = _FIELDS.size + (_KEYS_LENGTH if is_moved else 0)
+        keys_end = FIELDS.size + (_KEYS_LENGTH if is_moved else 0)
         record = plain[keys_end:].rstrip(b"\0").decode()
-        return Summary(place, salt, size, stanza_length, record, plain[_FIELDS.size : keys_end])
+        return Summary(place, salt, size, stanza_length, record, plain[FIELDS.size : keys_end])
 
     def open_head(self, summary: Summary, head: bytes) -> tuple[dict[str, str], age.Payload]:
         """Verify the beginning of an object.  Returns the file's headers, and what decrypts the rest.  Raises
         Inauthentic.
         """
-        keys = self._file_keys(summary)
+        keys = self.file_keys(summary)
         stanza = age.stanza_in(head) if summary.stanza_length else b""
         if not hmac.compare_digest(head, keys.head(stanza)):
             raise age.Inauthentic
@@ -242,17 +159,5 @@ class Encryption:
         return headers, keys.payload(summary.size)
 
 
-def _record_of(info: FileInfo) -> str:
-    return objects.to_headers(info)[objects.EXTRA]
-
-
-def _hash(place: str) -> bytes:
+def place_hash(place: str) -> bytes:
     return hashlib.sha256(place.encode()).digest()[:16]
-
-
-def _stanza_length(record_length: int, size: int) -> int:
-    """A length for the stanza of a record, with which the object cannot be taken for one that has no stanza."""
-    length = record_length + age.TAG
-    while age.plain_size(age.head_size(length) + age.payload_size(size)) is not None:
-        length += 9  # the object grows by at most 13 bytes, and such sizes come 16 in a row
-    return length

@@ -19,6 +19,7 @@ from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.sync import aliases
 from dfs.client.sync.bucket import ADDRESS_HINT, UNSUPPORTED, BadAnswer, Bucket, Refused
 from dfs.client.sync.compare import Entry, Listing
+from dfs.runtime.concurrency import next_or
 from dfs.runtime.locks import Lock
 
 MAX_KNOWN_FOLDERS = 10_000
@@ -52,18 +53,18 @@ class Layout:
     async def listing(self, beginning: str) -> Listing:
         """Every object whose path begins so, by the rest of its path, in that order."""
         aliased = self._aliased(beginning)
-        waiting = await anext(aliased, None)
+        waiting = await next_or(aliased, None)
         async for path, entry in self._plain(beginning):
             is_outdated = False
             while waiting and waiting[0] <= path:
                 is_outdated = waiting[0] == path
                 yield waiting
-                waiting = await anext(aliased, None)
+                waiting = await next_or(aliased, None)
             if not is_outdated:
                 yield path, entry
         while waiting:
             yield waiting
-            waiting = await anext(aliased, None)
+            waiting = await next_or(aliased, None)
 
     def _entries(self, beginning: str) -> Listing:
         return evolve(self.bucket, prefix=self.bucket.prefix + beginning).entries()

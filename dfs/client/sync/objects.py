@@ -151,6 +151,19 @@ def is_copy_of_file(headers: Mapping[str, str], info: FileInfo) -> bool:
     return "etag" not in record or (record["etag"], record.get("checksum", "")) == sums
 
 
+def has_same_bytes(headers: Mapping[str, str], info: FileInfo) -> bool:
+    """Whether the object was copied from a file with these bytes, whatever its properties were.
+
+    The record has all that the stamp covers but the digest.  So the stamp fits only the digest of the same bytes.
+    """
+    try:
+        properties = to_properties(headers, (), Entry())
+    except BadRequest:
+        return False
+    times = properties.modified_ns, 0  # the record gives a file without a time that of its upload
+    return recorded_stamp(headers) in [_hash(info.digest, each, essence(properties)) for each in times]
+
+
 def with_saved_lock(info: FileInfo, saved: str) -> FileInfo:
     """A file's info with the property LOCK of its copy.  For a restore, another lock does not make it another file."""
     return evolve(info, properties=properties_of(info).changed({LOCK: saved or None}))

@@ -88,6 +88,11 @@ class RateLimit:
         self._free_at = turn + count / self.rate
         await pause(self.reactor, turn - now)
 
+    async def take_in_pieces(self, count: int) -> None:
+        """Wait for ``count`` bytes that are sent at once.  Unlike after ``take``, all but a piece is paid for then."""
+        for start in range(0, count, self.piece):
+            await self.take(min(self.piece, count - start))
+
 
 class Budget:
     """The semaphores that bound the memory of transfers.  Routes that run side by side share one Budget.

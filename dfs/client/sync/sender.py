@@ -8,7 +8,6 @@ import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from io import BytesIO
 
 from attrs import evolve, frozen
 
@@ -29,12 +28,10 @@ from dfs.client.sync.bucket import (
     md5_of,
     required,
 )
-from dfs.client.sync.encryption import SEALED, Encrypted, Encryption
 from dfs.client.sync.long_files import Paused
 from dfs.client.sync.open_uploads import Note, OpenUploads, Part
-from dfs.client.sync.route import MAX_SMALL_FILE, READ_LENGTH, FlatRoute
+from dfs.client.sync.route import MAX_SMALL_FILE, FlatRoute
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.security.mirror_keys import SEED_LENGTH
 from dfs.runtime.concurrency import gather
 from dfs.runtime.locks import Lock, locked
 
@@ -44,6 +41,11 @@ MAX_PARTS = 10_000
 PARTS_AT_ONCE = 3  # of one file.  A break of the line costs them all
 MAX_HELD_BYTES = 256 << 20
 """Bytes of files and parts that are held while they are sent.  A larger part is held alone."""
+
+COPY_PART = 256 << 20
+"""Bytes that a service is asked to copy in one request, which must end within the timeout."""
+
+NOT_RESUMED = "copy"  # in place of a fingerprint
 
 MAX_IDLE = 86_400.0
 """Seconds without a new part after which a noted upload is aborted, although its file may still be there."""
@@ -57,15 +59,26 @@ def part_size(size: int) -> int:
 
 
 @frozen
-class _Body:
-    """The bytes of a file's object: those of the file, unless they are ``encrypted``."""
+class Body:
+    """The bytes of a file's object, which are those of the file."""
 
     file: RemoteFile
-    encrypted: Encrypted | None
 
     @property
     def size(self) -> int:
-        return self.encrypted.size if self.encrypted else self.file.size
+        return self.file.size
+
+    @property
+    def headers(self) -> dict[str, str] | None:
+        """The only headers that the object may have.  With None, it gets the file's in any form."""
+        return None
+
+    async def read(self, route: FlatRoute, offset: int, length: int) -> bytes:
+        return await route.read(self.file, offset, length)
+
+    def is_stored(self, headers: Mapping[str, str]) -> bool:
+        """Whether the object with these headers is the one that was sent."""
+        return objects.is_copy_of_file(headers, self.file.info)
 
 
 @frozen
@@ -74,7 +87,6 @@ class Sender:
 
     route: FlatRoute
     bucket: Bucket
-    encryption: Encryption | None = None
 
     async def send(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
         """Store a file as the object ``path``.  Raises DFSError."""
@@ -89,26 +101,23 @@ class Sender:
             await locked(line, partial(self._send_alone, path, file, advance))
 
     def _new_seed(self) -> str:
-        return self.route.runtime.entropy(SEED_LENGTH).hex() if self.encryption else ""
+        """The random bytes on which an object depends besides its file, in hexadecimal."""
+        return ""
 
-    def _place(self, encryption: Encryption, info: FileInfo) -> str:
-        return encryption.place_of(self.bucket.prefix + info.name.removeprefix(self.route.prefix))
+    async def _body(self, file: RemoteFile, seed: str) -> Body:
+        return Body(file)
 
-    async def _body(self, file: RemoteFile, seed: str) -> _Body:
-        if self.encryption is None:
-            return _Body(file, None)
-        place = self._place(self.encryption, file.info)
-        random = seed.encode(errors="replace")  # that of a note may be anything
-        return _Body(file, await self.route.runtime.threads.run(self.encryption.encrypt, place, file.info, random))
+    async def _with_headers[T](self, body: Body, md5: str, request: Callable[..., Awaitable[T]]) -> T:
+        if body.headers is not None:
+            return await request(Headers=body.headers)
+        return await self._in_any_form(body.file.info, md5, request)
 
-    async def _in_any_form[T](self, body: _Body, md5: str, request: Callable[..., Awaitable[T]]) -> T:
+    async def _in_any_form[T](self, info: FileInfo, md5: str, request: Callable[..., Awaitable[T]]) -> T:
         """Make a request with the ``Headers`` of a file, in the first form that the service takes.  Raises Refused."""
-        if body.encrypted:
-            return await request(Headers=body.encrypted.headers)
         service = self.bucket.service
         refusals: list[tuple[dict[str, str], DFSError]] = []
-        for form in objects.forms_for(body.file.info):
-            headers = objects.to_headers(body.file.info, md5, form)
+        for form in objects.forms_for(info):
+            headers = objects.to_headers(info, md5, form)
             is_tried = any(headers == each for each, _ in refusals)
             if is_tried or (service.refuses_tags and objects.TAGGING in headers):
                 continue
@@ -121,7 +130,7 @@ class Sender:
                 continue
 
             if form.omits_xattrs:
-                service.warn(objects.xattrs_warning(body.file.info.name))
+                service.warn(objects.xattrs_warning(info.name))
 
             # The next files need not be sent twice, if nothing but the tags was in the way.
             for refused, reason in refusals:
@@ -142,31 +151,64 @@ class Sender:
         finally:
             self.route.budget.memory(MAX_HELD_BYTES).release(length)
 
-    async def _read(self, body: _Body, offset: int, length: int) -> bytes:
-        if body.encrypted is None:
-            return await self.route.read(body.file, offset, length)
-
-        # In steps, and into a buffer that need not grow.  Else a part would take three times its size for a moment.
-        made = BytesIO(bytes(length))
-        for step in body.encrypted.steps(offset, length, READ_LENGTH):
-            plain = await self.route.read(body.file, *body.encrypted.source_of(*step))
-            await self.route.runtime.threads.run(made.writelines, body.encrypted.make(*step, plain))
-            del plain  # before the next is read
-        return made.getvalue()
-
-    async def _read_whole(self, body: _Body) -> bytes:
+    async def _read_whole(self, body: Body) -> bytes:
         """Read an object's bytes, if it has room.  Few files for a directory are between that check and their write."""
 
         async def read() -> bytes:
             await self.bucket.service.check_room(body.file.size)
-            return await self._read(body, 0, body.size)
+            return await body.read(self.route, 0, body.size)
 
         return await (locked(self.route.budget.directory_reads, read) if self.bucket.service.is_directory else read())
 
-    async def _send_whole(self, path: str, body: _Body) -> None:
+    async def _send_whole(self, path: str, body: Body) -> None:
         async with self._held(body.size, partial(self._read_whole, body)) as data:
             md5 = md5_of(data) if len(data) <= MAX_SMALL_FILE else await self.route.runtime.threads.run(md5_of, data)
-            await self._in_any_form(body, md5.hex(), partial(self.bucket.send, "put_object", path, data, md5))
+            await self._with_headers(body, md5.hex(), partial(self.bucket.send, "put_object", path, data, md5))
+
+    # ---- within the service
+
+    async def copy(self, source: str, former: Mapping[str, str], path: str, info: FileInfo) -> None:
+        """Have the service make the plain object of a file from the bytes of another, which may have the same path.
+        Raises DFSError.
+
+        :param former: the headers of that object.
+        """
+
+        async def copy_whole(**described: dict[str, str]) -> None:
+            has_tags = objects.TAGGING in described["Headers"] or f"{objects.TAGGING}-count" in former
+            directives = {"MetadataDirective": "REPLACE"} | ({"TaggingDirective": "REPLACE"} if has_tags else {})
+            await self.bucket.change("copy_object", path, CopySource=self.bucket.at(source), **directives, **described)
+
+        if info.size <= COPY_PART:
+            return await self._in_any_form(info, objects.recorded_md5(former), copy_whole)
+
+        create = partial(self.bucket.service.call, "create_multipart_upload", **self.bucket.at(path))
+        created = await self._in_any_form(info, objects.IN_PARTS, create)
+        note = Note(await self._source(), info.name, path, NOT_RESUMED, required(created, "UploadId"))
+        try:
+            await self._save(note)
+            await self._copy_parts(source, note, info.size)
+        except DFSError:
+            with suppress(DFSError):  # the first error is the one to report, and clean_up tries again
+                await self._abandon(note)
+            raise
+        await self._uploads.forget(note)
+
+    async def _copy_parts(self, source: str, note: Note, size: int) -> None:
+        length = max(COPY_PART, part_size(size))
+        upload = self.bucket.at(note.path) | {"UploadId": note.upload_id}
+        listed = []
+        for number, offset in enumerate(range(0, size, length), 1):
+            answer = await self.bucket.service.call(
+                "upload_part_copy",
+                **upload,
+                PartNumber=number,
+                CopySource=self.bucket.at(source),
+                CopySourceRange=f"bytes={offset}-{min(size, offset + length) - 1}",
+            )
+            listed.append({"PartNumber": number, "ETag": required(required(answer, "CopyPartResult"), "ETag")})
+        parts = {"Parts": listed}
+        await self.bucket.change("complete_multipart_upload", note.path, UploadId=note.upload_id, MultipartUpload=parts)
 
     # ---- in parts
 
@@ -233,9 +275,9 @@ class Sender:
             await self._uploads.abort(note)
         return None
 
-    async def _create(self, wanted: Note, body: _Body) -> Note:
+    async def _create(self, wanted: Note, body: Body) -> Note:
         create = partial(self.bucket.service.call, "create_multipart_upload", **self.bucket.at(wanted.path))
-        created = await self._in_any_form(body, objects.IN_PARTS, create)
+        created = await self._with_headers(body, objects.IN_PARTS, create)
         return evolve(wanted, upload_id=required(created, "UploadId"))
 
     async def _save(self, note: Note) -> bool:
@@ -251,7 +293,7 @@ class Sender:
         return True
 
     async def _send_missing(
-        self, note: Note, body: _Body, parts: dict[int, Part], may_pause: bool, advance: Callable[[int], None]
+        self, note: Note, body: Body, parts: dict[int, Part], may_pause: bool, advance: Callable[[int], None]
     ) -> None:
         """Send the parts that ``parts`` lacks, and add them to it.
 
@@ -265,7 +307,7 @@ class Sender:
         async def send(number: int, offset: int, size: int) -> Part:
             if may_pause and self.route.long_files.is_paused:
                 raise Paused
-            async with self._held(size, partial(self._read, body, offset, size)) as data:
+            async with self._held(size, partial(body.read, self.route, offset, size)) as data:
                 try:
                     etag = await self.bucket.send(
                         "upload_part", note.path, data, UploadId=note.upload_id, PartNumber=number
@@ -292,7 +334,7 @@ class Sender:
         if errors:
             raise errors[0]
 
-    async def _complete(self, note: Note, body: _Body, parts: dict[int, Part]) -> None:
+    async def _complete(self, note: Note, body: Body, parts: dict[int, Part]) -> None:
         count = -(-body.size // part_size(body.size))
         listed = [{"PartNumber": number, "ETag": parts[number].etag} for number in range(1, count + 1)]
         try:
@@ -300,7 +342,7 @@ class Sender:
                 "complete_multipart_upload", note.path, UploadId=note.upload_id, MultipartUpload={"Parts": listed}
             )
         except FileNotFound:  # an earlier attempt may have completed it, and lost its answer
-            if not _is_stored(body, (await self.bucket.head(note.path)).headers or {}):
+            if not body.is_stored((await self.bucket.head(note.path)).headers or {}):
                 raise
 
     async def _abandon(self, note: Note) -> None:
@@ -343,18 +385,10 @@ class Sender:
 
     def _fingerprint(self, info: FileInfo, seed: str) -> str:
         """A hash of all that decides the parts and the headers of a file's object."""
-        decisive: object = info.digest, info.size, part_size(info.size), sorted(objects.to_headers(info).items())
-        if self.encryption:
-            place = self._place(self.encryption, info)
-            decisive = self.encryption.fingerprint(place, info), part_size(info.size), seed
-        return hashlib.sha256(ascii(decisive).encode()).hexdigest()
+        return hashlib.sha256(ascii(self._decisive(info, seed)).encode()).hexdigest()
 
-
-def _is_stored(body: _Body, headers: Mapping[str, str]) -> bool:
-    """Whether the object with these headers is the one that was sent."""
-    if body.encrypted:
-        return headers.get(SEALED) == body.encrypted.headers[SEALED]
-    return objects.is_copy_of_file(headers, body.file.info)
+    def _decisive(self, info: FileInfo, seed: str) -> object:
+        return info.digest, info.size, part_size(info.size), sorted(objects.to_headers(info).items())
 
 
 def _may_resume(error: Exception) -> bool:

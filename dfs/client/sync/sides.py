@@ -27,6 +27,7 @@ from dfs.disk.real import RealDisk
 from dfs.health.words import count
 from dfs.protocol.messages import Right
 from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.concurrency import next_or
 from dfs.runtime.errors import CommandFailed, UsageError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.threads import PoolThreads
@@ -197,7 +198,7 @@ class _Sides:
     async def _with_bucket(self, route: BucketRoute, top: str = "") -> None:
         options = self.options
         bucket = route.bucket
-        if not options.fetches and bucket.prefix and not await anext(bucket.entries(), None):
+        if not options.fetches and bucket.prefix and not await next_or(bucket.entries(), None):
             raise FileNotFound(f"there is no object below {S3}{bucket.name}/{bucket.prefix}", "check the prefix")
         stored = partial(stored_listing, self.client, route.prefix)
         source, target = (stored, bucket.entries) if options.fetches else (bucket.entries, stored)
@@ -229,7 +230,7 @@ class _Sides:
         bucket = route.bucket
         if self.options.fetches or bucket.prefix or not f"/{route.prefix}".endswith(f"/{bucket.name}/"):
             return False
-        if await anext(bucket.entries(), None):
+        if await next_or(bucket.entries(), None):
             return False
         identity = await bucket.service.identity(bucket.name)
         async for info in self.client.list(route.prefix):

@@ -20,7 +20,7 @@ from dfs.client.test.fake_servers import FakePool, FakeServer, FakeStream
 from dfs.protocol import messages as m
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.pool import BulkPool
-from dfs.protocol.errors import Cancelled, DFSError, Disconnected, FileExists, FileNotFound, UploadGone
+from dfs.protocol.errors import Cancelled, DFSError, Disconnected, FileExists, FileNotFound, UnknownRequest, UploadGone
 from dfs.protocol.values import (
     NO_DIGEST,
     NOTHING,
@@ -175,6 +175,9 @@ class FakeMetadata:
 
     def _OpenFiles(self, request: m.OpenFiles) -> m.FilesOpened:
         return open_files(self, request)
+
+    def _WatchNames(self, request):
+        raise UnknownRequest("this cluster is of the previous release")
 
     def _GetFolder(self, request):
         return m.FolderInfo(True, False, 0, m.FolderSettings())

@@ -135,7 +135,7 @@ class SameCallsTests(SynchronousTestCase):
             return {name for name in dir(cls) if not name.startswith("_")}
 
         only_in_api = {"acting_as", "change_login", "fenced_by", "login", "obstacle", "reopen"}
-        only_in_api |= {"store_edit", "takes_drafts", "close_draft", "may_share", "with_patience"}
+        only_in_api |= {"store_edit", "takes_drafts", "close_draft", "may_share", "free_space", "with_patience"}
         shared = calls(api.Client) - only_in_api
         self.assertEqual(calls(aio.AsyncioClient), shared)
         self.assertEqual(calls(blocking.BlockingClient), shared | {"create", "each"})

@@ -34,6 +34,7 @@ from dfs.client.upload.begin import (
 from dfs.client.upload.manifest import Manifest, ManifestFolder
 from dfs.client.upload.sources import (
     ChunkBody,
+    IFreeingSource,
     IReceivingSource,
     IResizableSource,
     ISource,
@@ -178,7 +179,7 @@ class Upload:
             self.sent += stored.sent
             self.resumed += stored.resumed
             self.degraded = self.degraded or stored.degraded
-            if IReceivingSource.providedBy(self._source):
+            if IFreeingSource.providedBy(self._source):
                 self._source.stored(body)
             del body, taken  # else each worker that waits keeps the bytes of a chunk, beyond the bound
 

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.health import Losses, Survival, Tone
 from dfs.health.assessment import assess, unreachable
-from dfs.health.capacity import fitting
+from dfs.health.capacity import fitting, room_sentences
 from dfs.health.mirror_status import MirrorStatus
 from dfs.health.survival import limits_of_promise, metadata_fate, metadata_sentence, of_scheme, promise
 from dfs.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
@@ -194,6 +194,13 @@ class SurvivalTests(SynchronousTestCase):
         ):
             self.assertEqual(assess(given).survives, Survival(Losses(*files), Losses(*names), Losses(*without_pause)))
 
+    def test_full_disk_and_lowered_quorum(self):
+        """A full disk counts for the quorum.  So uploads stop if only one disk with space is left beside it."""
+        for state, machines in (("alive", 1), ("full", 0)):
+            given = served(state, hosts="abc", files=[COPIES])
+            given = evolve(given, safety=evolve(given.safety, lowers_quorum=True))
+            self.assertEqual(assess(given).survives.without_pause.machines, machines)
+
     def test_unequal_machines(self):
         """A code whose shards lie on one machine is not said to survive it."""
         found = assess(served(hosts="aaaab", seats=(0, 1, 4), files=[SHARDS])).verdict
@@ -251,6 +258,9 @@ class SurvivalTests(SynchronousTestCase):
             (facts().layout, {"a.m1", "b.m1", "c.m1"}, 1, 1, 1, "settings would be lost; only `dfs rebuild`"),
         ):
             self.assertRegex(metadata_fate(layout, lost, disks_left, backups, backups_left), said)
+        for disks_left in 0, 1:
+            said = metadata_fate(four, every, disks_left, 0, 0, "usb")
+            self.assertRegex(said, "would have to be restored from the backup usb.$")
 
 
 class RoomTests(SynchronousTestCase):
@@ -286,6 +296,11 @@ class RoomTests(SynchronousTestCase):
             health = assess(served(*states))
             self.assertEqual([(each.kind, each.tone) for each in health.problems], [("full", each) for each in tones])
             self.assertEqual((health.can_upload, health.room.fits > 0), (can_upload, states.count("full") < 2))
+
+    def test_trash_adds_to_the_room(self):
+        """A mount's ``df`` counts the trash as free, so the status says what a large one adds."""
+        for trash, expected in ((1 << 40, "Up to 1.0 TiB more fit when the trash gives way."), (1000, "")):
+            self.assertEqual(room_sentences(assess(served(hosts="aaa", space=SpaceUse(trash=trash))).room), expected)
 
     def test_forecast(self):
         """A problem of filling disks says how long the room lasts."""

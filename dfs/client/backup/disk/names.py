@@ -78,6 +78,17 @@ def is_day(name: str) -> bool:
     return re.fullmatch(r"\d{4}-\d\d-\d\d", name) is not None
 
 
+def pin_suffix(prefix: str) -> str:
+    """Ends the name of a copy's pin in PAST.  The name begins with the first day that must stay."""
+    return f".keep-{hashlib.sha256(prefix.encode()).hexdigest()[:16]}"
+
+
+def pinned_day(name: str) -> str:
+    """The day in the name of a pin, or "" for any other name."""
+    day, separator, _ = name.partition(".keep-")
+    return day if separator and is_day(day) else ""
+
+
 def past_name(name: str, time_us: int) -> str:
     """The name in PAST of a file that was replaced or deleted at this time."""
     return _with_suffix(name, f"{datetime.fromtimestamp(time_us // 10**6, UTC):%H%M%S}-{time_us % 10**6:06d}")

@@ -169,12 +169,21 @@ class Operations:
         return {}
 
     def move_objects(self, **request: Any) -> Answer:
-        """Rename objects, and give them new headers.  S3 has no such operation.  It is committed when it returns."""
-        moves = [
-            Move(each["Source"], each["Key"], {"headers": _kept(_lowered(each["Headers"]))})
-            for each in request["Moves"]
-        ]
+        """Give objects new keys or the same, and new headers, durably.  S3 has no such operation."""
+        moves = []
+        for each in request["Moves"]:
+            headers = _lowered(each["Headers"])
+            moves.append(Move(each["Source"], each["Key"], {"headers": _kept(headers)}, _time_in(headers)))
         return {"Moved": self._session(True).store.move(moves)}
+
+    def pin_past(self, **request: Any) -> Answer:
+        """Keep the past from ``TimeMs`` on, for the copy at ``Prefix``.  S3 has no such operation."""
+        time_ms = request["TimeMs"]
+        self._session(True).store.pin(request["Prefix"], None if time_ms is None else time_ms * 1000)
+        return {}
+
+    def get_pinned_day(self, **request: Any) -> Answer:
+        return {"Day": self._session(False).store.pinned_day()}
 
     def create_multipart_upload(self, **request: Any) -> Answer:
         check_depth(request["Key"])  # the sender turns to an alias only before it has sent a part

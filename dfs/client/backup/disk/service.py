@@ -5,17 +5,20 @@ says that the disk is busy during one.  Each time that it is taken hold of again
 
 The past expires only when the directory is written to.  A mirror reads first whose copy it is, so that of another
 mirror stays as it is.
+
+A repository has neither indexes nor a past.  It reaches its plain files through :meth:`DirectoryService.use`.
 """
 
 import errno
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import CancelledError
 
 from dfs.client.backup.disk import names, volume
-from dfs.client.backup.disk.drives import Drives, nearest_owner, rights_hint
+from dfs.client.backup.disk.drives import Drives, Held, nearest_owner, rights_hint
 from dfs.client.backup.disk.operations import DAMAGED, Operations, Session, Unreadable
 from dfs.client.backup.disk.store import BAD_NAME, MAX_BATCH, Batch, Store
 from dfs.client.backup.disk.uploads import Uploads
@@ -103,6 +106,8 @@ class DirectoryService(Service):
         self._drives = drives
         self._writes = writes
         self._mark: Mark | None = None
+        self._held: Held | None = None
+        self._has_lock = False
         self._session: Session | None = None
         self._has_expired = False  # in this session
         self._holding = ExitStack()
@@ -206,8 +211,12 @@ class DirectoryService(Service):
         mark = None if is_trial else Mark(self._runtime.entropy(8).hex(), self._keep or volume.DEFAULT_KEEP)
         return await self.run(volume.prepare, self._drives, self.url, mark)
 
+    async def use[T](self, function: Callable[[Held], T], writes: bool = False) -> T:
+        """Run a blocking function on the held directory.  Its DiskErrors are explained as those of any call."""
+        return await self.request(lambda: function(self._hold(writes)))
+
     async def mark(self) -> Mark:
-        await self.request(self._open_session, False)
+        await self.request(self._hold, False)
         assert self._mark is not None
         return self._mark
 
@@ -234,11 +243,7 @@ class DirectoryService(Service):
         await self.run(self._check_same, await self.present_mark())
 
     async def free_bytes(self) -> int:
-        def free() -> int:
-            held = self._open_session(False).store.held
-            return held.disk.space(held.path).free
-
-        return await self.request(free)
+        return await self.use(lambda held: held.disk.space(held.path).free)
 
     async def find_top(self) -> str:
         """Move ``url`` up to the top of the directory that it lies in, and return the rest of the path."""
@@ -253,15 +258,14 @@ class DirectoryService(Service):
         """Note for how long the past is to be kept, and remove what is older.  Only the copy's owner calls this."""
 
         def note() -> None:
-            held = self._open_session(True).store.held
-            assert self._mark is not None
-            mark = Mark(self._mark.id or self._runtime.entropy(8).hex(), self._keep or self._mark.keep_seconds)
-            if mark != self._mark:
-                volume.write_mark(held, mark)
-                self._mark = mark
+            self._renew_mark(volume.FORMAT, self._open_session(True).store.held)
             self._expire()
 
         await self.request(note)
+
+    async def renew_mark(self) -> None:
+        """Give the directory the mark of a repository, unless it has a sound one with the right time to keep files."""
+        await self.use(partial(self._renew_mark, volume.REPOSITORY_FORMAT), writes=True)
 
     async def space(self) -> tuple[int, dict[str, int]]:
         """The free bytes of the disk, and the bytes of each day of its past."""
@@ -316,10 +320,10 @@ class DirectoryService(Service):
 
     # ---- on the thread
 
-    def _open_session(self, writes: bool) -> Session:
+    def _hold(self, writes: bool) -> Held:
         self._writes |= writes
-        if self._session is not None and self._session.store.writes == self._writes:
-            return self._session
+        if self._held is not None and self._has_lock == self._writes:
+            return self._held
         self._end_session()
 
         with ExitStack() as holding:
@@ -331,11 +335,25 @@ class DirectoryService(Service):
                 if owner := self._drives.rightful_writer(f"{held.path}/{names.MARK}"):
                     raise OtherUsersFolder(self.url, owner)
                 holding.callback(held.disk.lock(f"{held.path}/{names.LOCK}").release)
-            store = Store(held, self._runtime.wall_time, self._writes)
-            self._session = Session(store, Uploads(store))
+            self._held = held
+            self._has_lock = self._writes
             self._holding = holding.pop_all()
-        self._has_expired = False
+        return held
+
+    def _open_session(self, writes: bool) -> Session:
+        held = self._hold(writes)
+        if self._session is None:
+            store = Store(held, self._runtime.wall_time, self._has_lock)
+            self._session = Session(store, Uploads(store))
+            self._has_expired = False
         return self._session
+
+    def _renew_mark(self, format: int, held: Held) -> None:
+        assert self._mark is not None
+        mark = Mark(self._mark.id or self._runtime.entropy(8).hex(), self._keep or self._mark.keep_seconds, format)
+        if mark != self._mark:
+            volume.write_mark(held, mark)
+            self._mark = mark
 
     def _store_to_change(self) -> Store:
         store = self._open_session(True).store
@@ -358,6 +376,7 @@ class DirectoryService(Service):
         if self._session is not None:
             self._session.store.abandon(error or DiskError(self.url, "it was let go during a write"))
             self._session = None
+        self._held = None
         with suppress(DiskError, OSError):  # the descriptors are closed all the same, and all that counts was synced
             self._holding.close()
 

@@ -20,6 +20,8 @@ A *move* gives a file another name, and keeps the past true without a second cop
 3. The file is renamed.
 4. The former name gets the line of a deletion.  If that is torn, the next writer adds it.
 
+A move to the same name only gives the file a new record.  It adds the line of step 2 and then that of step 1, at once.
+
 One process writes at a time, and one thread of it.  Everything here blocks, and raises DiskError.
 """
 
@@ -59,11 +61,12 @@ class Staged(NamedTuple):
 
 
 class Move(NamedTuple):
-    """A file that is to get another key.  ``details`` replace those of its line."""
+    """A file that is to get another key, or keep its own.  ``details`` replace those of its line."""
 
     source: str
     key: str
     details: Mapping[str, Any]
+    modified_ns: int = 0
 
 
 @define(eq=False)
@@ -378,7 +381,8 @@ class Store:
             return
         fields = index.read_line(self._disk, self.tree.path(source, names.INDEX), found.version)
         directory, name = self._make_directories(move.key)
-        if not fields or self.tree.present(directory, name):
+        stays = move.key == move.source
+        if not fields or (self.tree.present(directory, name) and not stays):
             return
 
         former = directory.latest(name)
@@ -390,9 +394,16 @@ class Store:
         directory.taken.add(names.folded(file_name, self._is_strict))
 
         kept = {key: value for key, value in fields.items() if key != "moved_to"}
-        plan.new_lines.setdefault(directory, []).append(kept | version.fields(name) | dict(move.details))
-        plan.former_lines.setdefault(source, []).append(kept | {"moved_to": [move.key, time_us]})
-        plan.paths[found.path] = self.tree.path(directory, file_name)
+        new_line = kept | version.fields(name) | dict(move.details)
+        former_line = kept | {"moved_to": [move.key, time_us]}
+        if stays:
+            self._make_past_directory(directory, version)
+            self._set_time(found.path, move.modified_ns)
+            plan.new_lines.setdefault(directory, []).extend((former_line, new_line))
+        else:
+            plan.new_lines.setdefault(directory, []).append(new_line)
+            plan.former_lines.setdefault(source, []).append(former_line)
+            plan.paths[found.path] = self.tree.path(directory, file_name)
         plan.keys[move.source] = move.key
 
     def _carry_out(self, plan: _Moves) -> None:
@@ -432,23 +443,48 @@ class Store:
         if not self._disk.exists(f"{past}/{today}"):
             with suppress(DiskFull):  # the days that go below may make room
                 self._disk.make_folders(f"{past}/{today}")
-        listed = self._disk.list_folder(past) if self._disk.exists(past) else []
+        listed = self._list_past()
         earlier_days = sorted(each for each in listed if names.is_day(each) and each < today)
         kept_days = ceil(keep * 10**6 / DAY_US)
         self.erase_past(earlier_days[:-kept_days])
 
     def erase_past(self, days: Iterable[str]) -> None:
-        """Remove the former files of these days, and their lines.  The days must be the oldest, in order."""
+        """Remove the former files of these days, and their lines.  The days must be the oldest, in order.  Those that
+        are pinned stay.
+        """
+        pinned = self.pinned_day()
         for day in days:
+            if pinned and day >= pinned:
+                return
             self.commit(self.batch)
             self._expire_below(f"{self.held.path}/{names.PAST}/{day}", "", day)
             self.tree.forget()
 
+    def pin(self, prefix: str, time_us: int | None) -> None:
+        """Keep all former files from this time on, durably, for the sake of the copy at ``prefix``.  None ends that."""
+        past = f"{self.held.path}/{names.PAST}"
+        suffix = names.pin_suffix(prefix)
+        pins = [each for each in self._list_past() if each.endswith(suffix)]
+        if time_us is None:
+            for name in pins:
+                self._disk.unlink(f"{past}/{name}")
+        elif not any(names.pinned_day(each) <= names.day_of(time_us) for each in pins):
+            self._disk.make_folders(past)
+            self._disk.open(f"{past}/{names.day_of(time_us)}{suffix}", create=True).close()
+            self._disk.sync_folder(past)
+
+    def pinned_day(self) -> str:
+        """The first day of the past that must stay, or ""."""
+        return min(filter(None, map(names.pinned_day, self._list_past())), default="")
+
+    def _list_past(self) -> list[str]:
+        past = f"{self.held.path}/{names.PAST}"
+        return self._disk.list_folder(past) if self._disk.exists(past) else []
+
     def past_sizes(self) -> dict[str, int]:
         """The bytes of the former files, by their day."""
         past = f"{self.held.path}/{names.PAST}"
-        listed = self._disk.list_folder(past) if self._disk.exists(past) else []
-        return {day: self._size_of(f"{past}/{day}") for day in listed if names.is_day(day)}
+        return {day: self._size_of(f"{past}/{day}") for day in self._list_past() if names.is_day(day)}
 
     def _size_of(self, path: str) -> int:
         found = self._disk.stat(path)

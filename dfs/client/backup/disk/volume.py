@@ -16,9 +16,11 @@ from dfs.client.backup.disk import names
 from dfs.client.backup.disk.drives import Drives, Held, nearest_owner, rights_hint
 from dfs.client.errors import Unavailable
 from dfs.disk.errors import DiskError, NotFound, ReadOnly
+from dfs.protocol.messages.mirrors import MIRROR_STATE
 from dfs.runtime.errors import CommandFailed, OtherUsersFolder
 
 FORMAT = 1
+REPOSITORY_FORMAT = 2  # dfs 0.8.0 leaves such a directory alone, even for a take-over
 DEFAULT_KEEP = 30 * 86_400
 MAX_MARK = 4096
 FAT = ("vfat", "msdos")
@@ -41,6 +43,7 @@ class Mark:
 
     id: str
     keep_seconds: int = DEFAULT_KEEP
+    format: int = FORMAT
 
 
 @contextmanager
@@ -62,10 +65,10 @@ def read_mark(held: Held, title: str, from_cache: bool = False) -> Mark:
     with suppress(ValueError, RecursionError):
         found = json.loads(content)
     match found:
-        case {"format": int(number)} if number > FORMAT:
+        case {"format": int(number)} if number > REPOSITORY_FORMAT:
             raise CommandFailed(f"{title} was written by a newer dfs", "upgrade dfs on this machine")
-        case {"id": str(identity), "keep_seconds": int(seconds)} if seconds > 0:
-            return Mark(identity, seconds)
+        case {"id": str(identity), "keep_seconds": int(seconds), **rest} if seconds > 0:
+            return Mark(identity, seconds, REPOSITORY_FORMAT if rest.get("format") == REPOSITORY_FORMAT else FORMAT)
     return Mark("")  # it is damaged.  That must not stop a restore, and the next round writes it anew
 
 
@@ -74,7 +77,7 @@ def write_mark(held: Held, mark: Mark) -> None:
     incoming = f"{held.path}/{names.INCOMING}mark"
     with closing(held.disk.open(incoming, create=True)) as file:
         file.truncate(0)
-        file.pwrite([json.dumps({"format": FORMAT, **asdict(mark)}).encode()], 0)
+        file.pwrite([json.dumps(asdict(mark)).encode()], 0)
         file.sync()
     held.disk.rename(incoming, f"{held.path}/{names.MARK}")
     held.disk.sync_folder(held.path)
@@ -160,7 +163,7 @@ def _mark_new(drives: Drives, path: str, mark: Mark | None) -> None:
     with holding(drives, path) as held:
         _check_mounted(drives, path)
         found = held.disk.list_folder(held.path)
-        has_lost_its_mark = names.INDEX in found
+        has_lost_its_mark = names.INDEX in found or MIRROR_STATE in found
         if not has_lost_its_mark and not all(map(names.is_own, found)):
             raise CommandFailed(f"{path} has other files", f"name a new folder in it, such as {path}/backup")
         return _try_to_write(held) if mark is None else write_mark(held, mark)

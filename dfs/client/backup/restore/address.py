@@ -7,6 +7,8 @@ from functools import partial
 from attrs import frozen
 
 from dfs.client.backup.options import Setup, check_location, is_directory
+from dfs.client.backup.restore.repositories import Backup, open_backup
+from dfs.client.backup.restore.snapshot import Readable
 from dfs.client.backup.target import past
 from dfs.client.backup.target.keys import load_with
 from dfs.client.backup.target.locations import BucketLocation, Location, directory_service, open_location
@@ -25,13 +27,13 @@ from dfs.runtime.errors import UsageError
 class Copy:
     """The copy that an address lies in.
 
-    :ivar present: the copy as it is now.
+    :ivar present: the copy as it is now, or the top of its repository.
     :ivar location: the copy as it was at the wanted time, when it had this ``state``.
     :ivar path: the file within it, or the folder with its ``/``, that the address names.  "" is the whole copy.
     """
 
     present: Location
-    location: Location
+    location: Readable
     state: State
     path: str = ""
 
@@ -86,8 +88,20 @@ async def open_copy(
 
     check_location(address)
     top_address, path = await _split(setup, address)
-    async with open_location(setup, top_address) as top:
-        yield await _find(top, path, at, load)
+    async with (
+        open_location(setup, top_address) as top,
+        open_backup(top.below(under(path)), key, client, at is not None) as backup,
+    ):
+        yield await (_find_in_snapshot(backup, top, path, at) if backup else _find(top, path, at, load))
+
+
+async def _find_in_snapshot(backup: Backup, top: Location, path: str, at: str | None) -> Copy:
+    bucket, _, rest = path[len(backup.place.bucket.prefix) :].partition("/")
+    location = await backup.named_by(top.below(under(path)), at)
+    if (state := await location.load()) is None:
+        raise _not_found(backup.place, f"bucket {bucket}", at)
+    copy = Copy(backup.place, location, state, rest)
+    return await _narrowed(copy, at) if rest else copy
 
 
 async def _split(setup: Setup, address: str) -> tuple[str, str]:
@@ -139,12 +153,16 @@ async def _narrowed(copy: Copy, at: str | None) -> Copy:
     for path in dict.fromkeys((copy.path, under(copy.path))):
         async for _ in listing_of(copy.location, path):
             return Copy(copy.present, copy.location, copy.state, path)
+    raise _not_found(copy.location, f"file or folder {copy.path}", at)
+
+
+def _not_found(location: Readable, what: str, at: str | None) -> FileNotFound:
     has = "has" if at is None else "had at that time"
     hint = "check the name. For a file that was deleted, give --at an earlier time from `dfs mirror times`"
-    raise FileNotFound(f"{copy.present.title} {has} no file or folder {copy.path}", hint)
+    return FileNotFound(f"{location.title} {has} no {what}", hint)
 
 
-async def entry_of(location: Location, path: str) -> Entry | None:
+async def entry_of(location: Readable, path: str) -> Entry | None:
     """Look up one file of a copy, which may be one of the past."""
     if not isinstance(location, BucketLocation):
         return await location.lookup(path)
@@ -153,7 +171,7 @@ async def entry_of(location: Location, path: str) -> Entry | None:
     return None
 
 
-async def listing_of(location: Location, only: str) -> Listing:
+async def listing_of(location: Readable, only: str) -> Listing:
     """List one file of a location, one folder of it with its ``/``, or with "" all of it."""
     if not only or only.endswith("/"):
         async for rest, entry in location.within(only).listing():

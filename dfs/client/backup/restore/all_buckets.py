@@ -20,10 +20,13 @@ from attrs import evolve
 
 from dfs.client.backup.options import Setup
 from dfs.client.backup.restore.address import Placement
-from dfs.client.backup.restore.dating import Dating, unfinished_round
+from dfs.client.backup.restore.dating import no_time, unfinished_round
 from dfs.client.backup.restore.folder import fetch
 from dfs.client.backup.restore.gate import Gate, without_gate
 from dfs.client.backup.restore.lost_files import LOCK_MARGIN_MS
+from dfs.client.backup.restore.moment import Forgotten, OneMoment, gone_since, mixed_with
+from dfs.client.backup.restore.repositories import Backup, open_backup
+from dfs.client.backup.restore.snapshot import Readable, SnapshotLocation
 from dfs.client.backup.restore.users import (
     UserRestore,
     has_users,
@@ -34,11 +37,12 @@ from dfs.client.backup.restore.users import (
 from dfs.client.backup.source import exact_settings
 from dfs.client.backup.source.settings import NotApplied, check_exposure
 from dfs.client.backup.source.views import BucketView, may_have_lost_lock, saved_lock
-from dfs.client.backup.target import past
+from dfs.client.backup.target import census, past
 from dfs.client.backup.target.catalog import Catalog, path_of, title_of
 from dfs.client.backup.target.keys import load_with
-from dfs.client.backup.target.locations import BucketLocation, Location, open_location
+from dfs.client.backup.target.locations import BucketLocation, Location, open_location, stored_entry
 from dfs.client.backup.target.marker import restore_marker
+from dfs.client.backup.target.past import Earlier
 from dfs.client.backup.target.state import State
 from dfs.client.backup.target.take_over import note_restored
 from dfs.client.base import BaseClient
@@ -55,6 +59,7 @@ from dfs.client.errors import (
 from dfs.client.progress import Meter, Progress
 from dfs.client.results import RestoreResult
 from dfs.client.sync.bucket_settings import Stored
+from dfs.client.sync.compare import Change
 from dfs.health.words import count, shell_word
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey, SavedUsers
@@ -106,21 +111,40 @@ async def restore_all(
     async def load(top: Location) -> State | None:
         return await top.load() if at is None else (await past.as_of(top, at))[1]
 
-    async with setup.folder_cluster() as client, open_location(setup, copy) as opened:
-        top, state = await load_with(opened, key, client, load)
+    async with (
+        setup.folder_cluster() as client,
+        open_location(setup, copy) as opened,
+        open_backup(opened, key, client, at is not None) as backup,
+    ):
+        top: Readable
+        if backup:
+            top = await backup.named_by(opened, at)
+            state = await top.load()
+        else:
+            top, state = await load_with(opened, key, client, load)
         if state is None:
             raise FileNotFound(f"no mirror has written to {top.title}", "give the name of a mirror, or its target")
         if state.folder != m.ALL_BUCKETS:
             hint = f"restore it with `dfs mirror restore {shell_word(copy)} dfs:FOLDER`"
             raise UsageError(f"{top.title} is the copy of one bucket, {title_of(state.folder)}", hint)
-        work = _Restore(setup, BucketView.of(client), top, state, force, at)
+        moment = await OneMoment.of(top, state, Catalog.of(state, top.title))
+        work = _Restore(setup, BucketView.of(client), top, state, moment, force, at, backup)
         return await work.run(key, rights, old_keys, first, ready or (lambda buckets: None))
 
 
 class _Restore:
     def __init__(
-        self, setup: Setup, client: BaseClient, top: Location, state: State, force: bool, at: str | None
+        self,
+        setup: Setup,
+        client: BaseClient,
+        top: Readable,
+        state: State,
+        moment: OneMoment,
+        force: bool,
+        at: str | None,
+        backup: Backup | None,
     ) -> None:
+        self._backup = backup
         self._setup = setup
         self._observer = setup.observer
         self._client = client
@@ -129,7 +153,8 @@ class _Restore:
         self._force = force
         self._at = at
         self._catalog = Catalog.of(state, top.title)
-        self._dating = Dating(state, self._catalog)
+        self._moment = moment
+        self._dating = moment.dating(state, self._catalog, is_past=at is not None)
         self._meter = Meter(setup.runtime.reactor.seconds, self._catalog.size, setup.observer.progress)
         self._gate = Gate(client)
         self._copy_lies_in: str | None = None  # the bucket of this cluster that holds the copy
@@ -271,8 +296,7 @@ class _Restore:
         """
         newest = None
         with suppress(CommandFailed, BadRequest, PermissionDenied, HistoryGone):  # then no key is known to be good
-            state = await past.of_a_round(self._top.load()) or (await past.as_of(self._top, "now"))[1]
-            newest = await self._open_users(key, state)
+            newest = await self._open_users(key, await self._newest_state())
         saved, self._keys_left_out = without_ended_keys(saved, newest)
         if self._keys_left_out:
             message = f"leaving out {count(self._keys_left_out, 'key')} that the newest backup does not have as it was"
@@ -280,6 +304,12 @@ class _Restore:
                 message, "--rights --old-keys brings them back, and `dfs user key NAME` makes a new one"
             )
         return saved
+
+    async def _newest_state(self) -> State:
+        if isinstance(self._top, SnapshotLocation):
+            assert self._backup is not None
+            return (await self._backup.as_of("now")).manifest.top_state()
+        return await past.of_a_round(self._top.load()) or (await past.as_of(self._top, "now"))[1]
 
     async def _look(self) -> None:
         """Find out whether the cluster is new, and what earlier runs have left.  This changes nothing."""
@@ -362,12 +392,12 @@ class _Restore:
             else:
                 del self._unfinished[subject]
 
-    async def _copy_of(self, folder: str) -> tuple[Location, State]:
+    async def _copy_of(self, folder: str) -> tuple[Readable, State]:
         """The location and the state of one bucket's copy.  Raises CommandFailed if the target has no usable copy of
         the bucket.
         """
         location = self._top.below(path_of(folder))
-        if self._at is not None:
+        if self._at is not None and not isinstance(location, SnapshotLocation):
             try:
                 location, state = await past.as_of(location, self._at)
             except HistoryGone as error:
@@ -384,13 +414,20 @@ class _Restore:
 
     async def _bring_bucket(self, folder: str) -> None:
         client = self._client
+        if self._at is not None and await self._moment.lacks(self._top.below(path_of(folder)), folder):
+            return
         location, state = await self._copy_of(folder)
-        if not state.settings:  # it was deleted, and the mirror was stopped before the catalog said so
+        earlier = await self._copy_at_moment(folder, location, state)
+        is_newest = True
+        if earlier and (self._at is not None or not state.settings):
+            location, state, is_newest = earlier.location, earlier.state, earlier.is_exact
+            earlier = None
+        if not state.settings:  # it was deleted, and the catalog does not say so yet
             return
         if folder == self._copy_lies_in:
             raise CommandFailed("the copy lies in a bucket of this name", "restore it alone, into another folder")
         saved = exact_settings.stored_in(state.settings) or Stored()
-        self._dating.add(state)
+        self._dating.add(state, is_newest)
 
         is_new = bool(folder) and not await client.folders.exists(folder)
         if is_new and not self._is_new and self._unfinished.get(self._subject_of(folder)) in (None, EVENTS):
@@ -418,9 +455,16 @@ class _Restore:
         self._failures += fetched.failures
         self._buckets += bool(folder)
         self._versioned += saved.settings.versioning is not m.Versioning.OFF
-        self._name_gaps(folder, state, fetched.missing)
+        self._name_gaps(location, folder, state, fetched.missing)
+        await self._name_leftovers(location, folder, state)
         if fetched.is_torn:
             self._fail(title_of(folder), unfinished_round(location))
+        if earlier:
+            await self._bring_gone_files(folder, earlier, location, was_ahead=True)
+        elif not location.is_past and (later := await past.of_a_round(location.load())) and later != state:
+            with suppress(Forgotten):  # a round has run meanwhile, and its target keeps no history
+                if earlier := await self._moment.copy_of(location, later):
+                    await self._bring_gone_files(folder, earlier, location, was_ahead=False)
         if not fetched.failures:
             await note_restored(client, folder, state, self._dating.time_of(folder))
 
@@ -431,6 +475,33 @@ class _Restore:
             await self._finish_settings(folder, Stored(notifications=saved.notifications), 0, 0)
         if not unlocked:
             await self._gate.open(folder)
+
+    async def _copy_at_moment(self, folder: str, location: Readable, state: State) -> Earlier | None:
+        try:
+            return await self._moment.copy_of(location, state)
+        except Forgotten as error:  # its newer files come back all the same
+            self._fail(title_of(folder), error)
+            return None
+
+    async def _bring_gone_files(self, folder: str, earlier: Earlier, location: Readable, was_ahead: bool) -> None:
+        """Add the files that a bucket has lost since the moment.  They may have moved to one that lags.
+
+        :param was_ahead: when its restore began.  Otherwise the files that have come in time are no mix.
+        """
+        files = 0
+
+        async def missing() -> AsyncIterator[Change]:
+            nonlocal files
+            async for path, entry in gone_since(earlier, location):
+                is_missing = await stored_entry(self._client, folder, path) is None
+                files += is_missing or was_ahead
+                if is_missing:
+                    yield Change("copy", path, entry)
+
+        route = earlier.location.route_to(self._client, folder)
+        await route.transfer(missing(), self._observer.ended, lambda progress: None)
+        if files:
+            self._fail(title_of(folder), mixed_with(files))
 
     def _without_rights(self, folder: str, saved: Stored) -> Stored:
         """The settings for a bucket that comes back into a cluster in use.  They show its files to nobody."""
@@ -495,12 +566,12 @@ class _Restore:
             bypass = retention is not None and present.mode is LockMode.GOVERNANCE
             await self._client.versions.set_lock(info.name, retention=retention, legal_hold=legal_hold, bypass=bypass)
 
-    def _name_gaps(self, folder: str, state: State, missing: int) -> None:
+    def _name_gaps(self, location: Readable, folder: str, state: State, missing: int) -> None:
         title = title_of(folder)
         warn = self._observer.warn
         self._missing += missing
         if not state.position:
-            self._fail(title, DFSError("the mirror never finished its first copy, so files are missing"))
+            self._fail(title, DFSError(no_time(location)))
         for path in (path for path, size in state.owed.items() if size >= 0):
             warn(f"{folder}{path} could not be copied, so it is missing or outdated")
         if missing:
@@ -509,6 +580,17 @@ class _Restore:
             warn(f"{title} has files again that were deleted, because nobody had confirmed those deletes")
         if state.settings.get(exact_settings.NARROWED):
             warn(f"{title} is private, because its public access had just changed", "open it with `dfs public`")
+
+    async def _name_leftovers(self, location: Readable, folder: str, state: State) -> None:
+        """Warn of what only an earlier mirror has copied (see rounds/leftovers.py)."""
+        hint = "they may have been deleted on purpose. `dfs mirror prune` deletes them from the backup"
+        if state.cluster != self._state.cluster or state.added < self._state.added:
+            self._observer.warn(f"all files of {title_of(folder)} are from an earlier mirror at this target", hint)
+        elif state.is_inherited and state.position and not (state.is_holding or state.is_torn):
+            if (extra := (await census.take(location.listing())).total() - state.files) > 0:
+                self._observer.warn(
+                    f"{title_of(folder)} has {count(extra, 'file')} that the source no longer had", hint
+                )
 
     def _name_rest(self, folder: str, rest: NotApplied) -> None:
         if rest.left:

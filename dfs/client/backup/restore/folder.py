@@ -10,17 +10,18 @@ from attrs import evolve, frozen
 
 from dfs.client.backup.options import Setup, prefix_of
 from dfs.client.backup.restore.address import Copy, Placement, listing_of, open_copy, placement
-from dfs.client.backup.restore.dating import unfinished_round
+from dfs.client.backup.restore.dating import no_time, unfinished_round
 from dfs.client.backup.restore.lost_files import Repair
+from dfs.client.backup.restore.snapshot import Gap, Readable
 from dfs.client.backup.rounds.run import WATCH_INTERVAL
 from dfs.client.backup.source.settings import apply_settings, check_default_lock, check_exposure, had_locks
 from dfs.client.backup.target import census, past
-from dfs.client.backup.target.locations import FolderLocation, Location, comparison
-from dfs.client.backup.target.marker import restore_marker
+from dfs.client.backup.target.locations import FolderLocation, comparison
+from dfs.client.backup.target.marker import reset_folder_time, restore_marker
 from dfs.client.backup.target.state import FENCE, OWN_FILES, State
 from dfs.client.backup.target.take_over import note_restored
 from dfs.client.base import BaseClient
-from dfs.client.errors import FileExists, FileNotFound, HistoryGone, PreconditionFailed
+from dfs.client.errors import DFSError, FileExists, FileNotFound, HistoryGone, PreconditionFailed, Unavailable
 from dfs.client.folders import under
 from dfs.client.many_files.many import Ended
 from dfs.client.past.history import Difference
@@ -31,11 +32,14 @@ from dfs.health.words import count
 from dfs.protocol.messages import ALL_BUCKETS, Moment
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.security.backup_keys import BackupKey
-from dfs.runtime.concurrency import pause
+from dfs.runtime.concurrency import for_each, pause
 from dfs.runtime.errors import CommandFailed, UsageError
 
 PROMOTION_NOTICED_WITHIN = 2 * WATCH_INTERVAL
 """Seconds within which a mirror that writes through S3 sees the promotion, unless it or its link hangs."""
+
+MAX_DATED_FOLDERS = 200_000
+"""Further folders of one bucket keep the time of the restore."""
 
 
 type Ask = Callable[[int], Awaitable[None]]
@@ -85,11 +89,14 @@ class Inventory:
     def __init__(self, state: State) -> None:
         self._state = state
         self._found = census.Census()
-        self._names = 0
+        self._names = self._hidden = 0
 
     async def count(self, listing: Listing) -> Listing:
         """Pass a listing through, and count its names."""
         async for path, entry in listing:
+            if isinstance(entry, Gap):
+                self._hidden += entry.files
+                continue
             self._names += path not in OWN_FILES
             self._found[census.slot(path)] += census.is_file(path)
             yield path, entry
@@ -99,10 +106,10 @@ class Inventory:
         short = (census.decode(state.census) - self._found).total()
         if not state.census and state.position:  # it counts names, of which the top folder's marker is never copied
             short = state.files - self._names - 1
-        return max(short, sum(size >= 0 for size in state.owed.values()))
+        return max(short, self._hidden, sum(size >= 0 for size in state.owed.values()))
 
 
-def _recovered(location: Location, state: State, missing: int, undone: int = 0) -> Recovered:
+def _recovered(location: Readable, state: State, missing: int, undone: int = 0) -> Recovered:
     if missing:
         message = f"{location.title} lacks at least {count(missing, 'file')} that the mirror recorded"
         hint = "they could not be copied, or were deleted at the target. Try `dfs mirror restore --at TIME`"
@@ -110,7 +117,7 @@ def _recovered(location: Location, state: State, missing: int, undone: int = 0) 
     return Recovered(state.folder, state.position_ms if state.position else None, missing, undone)
 
 
-async def _state_of(location: Location, state: State | None = None) -> State:
+async def _state_of(location: Readable, state: State | None = None) -> State:
     """Load the mirror's state, and warn of what the copy lacks.  Raises FileNotFound."""
     warn = location.setup.observer.warn
     if (state := state or await location.load()) is None:
@@ -119,7 +126,7 @@ async def _state_of(location: Location, state: State | None = None) -> State:
         hint = "restore it with `dfs mirror restore --all`, or add the name of one bucket to the address"
         raise UsageError(f"{location.title} is a copy of all buckets", hint)
     if not state.position:
-        warn("the mirror never finished its first copy, so files are missing")
+        warn(no_time(location))
     for path in (path for path, size in state.owed.items() if size >= 0):
         warn(f"{state.folder}{path} could not be copied, so it is missing or outdated")
     return state
@@ -309,7 +316,7 @@ def _limited_to(state: State, path: str) -> State:
 
 
 async def fetch(
-    client: BaseClient, copy: Location, place: Placement, state: State, force: bool, progress: Observer
+    client: BaseClient, copy: Readable, place: Placement, state: State, force: bool, progress: Observer
 ) -> Fetched:
     """Copy into a folder those files of a mirror's copy that it lacks or cannot read.  This deletes nothing."""
     location = copy.within(place.base)
@@ -317,6 +324,8 @@ async def fetch(
     only = place.only
     setup = location.setup
     failures = others = newest_ms = 0
+    was_empty = True
+    new_folders: list[str] = []
 
     def ended(end: Ended) -> None:
         nonlocal failures
@@ -326,8 +335,9 @@ async def fetch(
     repair = Repair(location, client, prefix, force, ended)
 
     async def wanted(steps: AsyncIterator[Change]) -> AsyncIterator[Change]:
-        nonlocal others, newest_ms
+        nonlocal others, newest_ms, was_empty
         async for step in steps:
+            was_empty &= step.action == "copy" and not step.former
             if step.action == "delete":
                 others += census.is_file(step.path)
             elif step.action == "same":
@@ -337,6 +347,8 @@ async def fetch(
                 ended(Ended(prefix + step.path, "", 0, False, name_is_taken()))
             else:
                 newest_ms = max(newest_ms, written_ms(step.entry))
+                if step.path.endswith("/") and not step.former and len(new_folders) < MAX_DATED_FOLDERS:
+                    new_folders.append(prefix + step.path)
                 yield step
 
     await restore_marker(client, prefix, state.marker)  # its mode guards the files while they come
@@ -345,7 +357,23 @@ async def fetch(
     stored = partial(listing_of, FolderLocation(setup, client, prefix, ""), only)
     steps = comparison(route, lambda: inventory.count(listing_of(location, only)), stored, delete=True).changes()
     await route.transfer(wanted(repair.without_lost(steps)), ended, progress)
+    await _date_folders(setup, client, new_folders + [prefix] * (was_empty and bool(state.marker)))
     return Fetched(failures, inventory.missing(), others, await is_torn(copy, state, newest_ms))
+
+
+async def _date_folders(setup: Setup, client: BaseClient, folders: list[str]) -> None:
+    """Give new folders their saved times, which each file that came into them has hidden."""
+
+    async def each_folder() -> AsyncIterator[str]:
+        for folder in folders:
+            yield folder
+
+    try:
+        await for_each(setup.runtime.reactor, each_folder(), partial(reset_folder_time, client), setup.transfer.at_once)
+    except Unavailable:
+        raise
+    except DFSError as error:
+        setup.observer.warn(f"some folders have the time of the restore: {error.message}")
 
 
 def name_is_taken() -> FileExists:
@@ -357,7 +385,7 @@ def written_ms(entry: Entry) -> int:
     return entry.info.last_change_ms if entry.info else entry.modified_ns // 10**6
 
 
-async def is_torn(copy: Location, state: State, newest_ms: int) -> bool:
+async def is_torn(copy: Readable, state: State, newest_ms: int) -> bool:
     """Whether the files that were fetched are of no single moment: a round was unfinished when ``state`` was loaded, or
     one has written some of them since.  A round alone does not count, because a restore into the source causes some.
 

@@ -10,12 +10,15 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from dfs.client.backup.options import Setup, prefix_of
-from dfs.client.backup.restore.address import Placement, entry_of, listing_of, open_copy, placement
+from dfs.client.backup.repository.nodes import digest_of
+from dfs.client.backup.restore.address import Copy, Placement, entry_of, listing_of, open_copy, placement
+from dfs.client.backup.restore.pieces import TRY_EARLIER, file_of
+from dfs.client.backup.restore.snapshot import Readable, SnapshotLocation
 from dfs.client.backup.source.lost import CHECKS_AT_ONCE, OtherBytes, Read, lost_file, verified
 from dfs.client.backup.source.views import BucketView, ReplacingView, with_lock_property
 from dfs.client.backup.target import past
 from dfs.client.backup.target.catalog import path_of
-from dfs.client.backup.target.locations import FolderLocation, Location
+from dfs.client.backup.target.locations import FolderLocation
 from dfs.client.base import BaseClient
 from dfs.client.errors import ChunkUnreadable, ClusterFull, DFSError, HistoryGone, Unavailable
 from dfs.client.many_files.many import Ended, OnFileDone
@@ -35,7 +38,6 @@ LOCK_MARGIN_MS = 5000  # a retention that ends sooner might have ended when the 
 CHUNKS_AT_ONCE = 2  # of one file; the line to the copy is slower than the cluster
 
 NOT_THERE = "it cannot be read, and the copy does not have it"
-TRY_EARLIER = "to try an earlier copy, give --at a time from `dfs mirror times`"
 
 
 async def restore_lost(
@@ -77,16 +79,23 @@ async def restore_lost(
             raise UsageError(f"{found.present.title} is a copy of all buckets", hint)
         else:
             async for usage in client.folders.usage():
-                location = found.present.below(path_of(usage.folder))
                 lost = _lost_files(setup, client, usage.folder, "")
                 try:
-                    location = location if at is None else (await past.as_of(location, at))[0]
+                    location = await _bucket_in(found, usage.folder, at)
                 except HistoryGone as error:
                     async for info in lost:
                         ended(Ended(info.name, "", 0, False, ChunkUnreadable(NOT_THERE, error.message)))
                 else:
                     await Repair(location, client, usage.folder, force, ended, meter.advance).run(lost)
     return LostResult(restored, failed)
+
+
+async def _bucket_in(top: Copy, folder: str, at: str | None) -> Readable:
+    """The copy of one bucket within that of all.  Raises HistoryGone."""
+    if isinstance(top.location, SnapshotLocation):
+        return top.location.below(path_of(folder))
+    location = top.present.below(path_of(folder))
+    return location if at is None else (await past.as_of(location, at))[0]
 
 
 async def _lost_files(setup: Setup, client: BaseClient, prefix: str, only: str) -> AsyncIterator[FileInfo]:
@@ -109,7 +118,7 @@ class Repair:
 
     def __init__(
         self,
-        location: Location,
+        location: Readable,
         client: BaseClient,
         prefix: str,
         force: bool,
@@ -197,6 +206,8 @@ class Repair:
         """Whether the mirror has recorded that it made this copy from this file.  A mirror of all buckets adds the
         lock to a file's properties.
         """
+        if isinstance(self._location, SnapshotLocation):
+            return file_of(listed).digest == digest_of(info)
         route = self._location.route_from(self._client, self._prefix)
         for mirrored in (info, with_lock_property(info)):
             if await route.is_same(path, Entry(info.size, info=mirrored), listed):

@@ -4,10 +4,12 @@ from contextlib import suppress
 
 from dfs.client.backup import turns
 from dfs.client.backup.options import Setup, names_mirror
+from dfs.client.backup.restore.repositories import open_backup
+from dfs.client.backup.restore.snapshot import Readable, SnapshotLocation
 from dfs.client.backup.target.catalog import owner_of
 from dfs.client.backup.target.locations import Location, directory_of, open_location
 from dfs.client.backup.target.state import OtherKey, State, StateDamaged, StateEncrypted
-from dfs.client.errors import Unavailable
+from dfs.client.errors import FileNotFound, Unavailable
 from dfs.client.folders import under
 
 
@@ -25,7 +27,7 @@ async def for_copy(setup: Setup, address: str) -> tuple[Setup, str]:
     return setup, under(target) + path if slash else target
 
 
-def check_writer(location: Location, name: str, state: State) -> None:
+def check_writer(location: Readable, name: str, state: State) -> None:
     """Raises Unavailable if another mirror than ``name`` has written this state at its stored target."""
     stored = location.setup.stored
     if stored is not None and state.name != name and owner_of(state) != stored.former_owner:
@@ -46,12 +48,15 @@ async def _check_disk(location: Location, name: str) -> None:
             raise _other_mirror(location, name, holder)
 
     # It may be the disk of a removed mirror, or one that has shared this mirror since 0.7.0.
-    with suppress(OtherKey, StateDamaged, StateEncrypted):  # the command meets these itself, and says more
-        if (state := await location.load()) is not None:
-            check_writer(location, name, state)
+    with suppress(OtherKey, StateDamaged, StateEncrypted, FileNotFound):  # the command meets these too, and says more
+        async with open_backup(location, None) as backup:
+            top = await backup.as_of(None) if backup else location
+            if (state := await top.load()) is not None:
+                check_writer(location, name, state)
 
 
-def _other_mirror(location: Location, name: str, other: str) -> Unavailable:
-    hint = f"plug the disk of {name} in, or name this one" if directory_of(location) else "name it"
+def _other_mirror(location: Readable, name: str, other: str) -> Unavailable:
+    place = location.place if isinstance(location, SnapshotLocation) else location
+    hint = f"plug the disk of {name} in, or name this one" if directory_of(place) else "name it"
     message = f"{location.title} holds the backup of the mirror {other}, not that of {name}"
     return Unavailable(message, f"{hint} by its address")

@@ -11,6 +11,7 @@ from attrs import evolve
 
 from dfs.client.backup.options import Setup
 from dfs.client.backup.restore.address import open_copy
+from dfs.client.backup.restore.repositories import UNFINISHED, Backup, open_backup
 from dfs.client.backup.target.catalog import Catalog
 from dfs.client.backup.target.locations import BucketLocation, FolderLocation, open_location
 from dfs.client.backup.target.past import HOUR_MS, of_a_round
@@ -52,12 +53,46 @@ async def copy_times(setup: Setup, copy: str, every: bool = False, key: BackupKe
     :param every: do not thin the list out.
     :param key: opens an encrypted copy.
     """
+    async with open_location(setup, copy) as location, open_backup(location, key, looks_back=True) as backup:
+        if backup:
+            return await _of_repository(backup, every)
     try:
         times = await _listed_times(setup, copy, every, key)
     except NotEncrypted:  # somebody may have put a plain state over the encrypted ones
         if not (times := await _hidden_times(setup, copy, every, key)):
             raise
     return sorted(times, key=lambda each: (each.time_ms, each.at))
+
+
+async def _of_repository(backup: Backup, every: bool) -> list[CopyTime]:
+    """The whole snapshots, also the deleted ones that a bucket still has as versions, and last an unfinished one.  One
+    that is held until the owner confirms is always listed.
+    """
+    held = backup.snapshots[-1].holds if backup.snapshots else ()
+    wanted = []
+    thinning = Thinning(every)
+    for snapshot in sorted(backup.snapshots, key=lambda each: (each.time_ms, each.number), reverse=True):
+        if not snapshot.is_partial and (thinning.wants(snapshot.time_ms) or snapshot.number in held):
+            thinning.take(snapshot.time_ms)
+            wanted.append(snapshot)
+
+    thinning = Thinning(every)
+    for file in reversed(backup.deleted_files()):
+        if thinning.wants(file.time_ms) and (deleted := await backup.read_deleted(file)):
+            thinning.take(file.time_ms)
+            wanted.append(deleted)
+
+    times = {}
+    for snapshot in sorted(wanted, key=lambda each: (each.time_ms, each.number)):
+        try:
+            state = await backup.top_state_of(snapshot)
+        except StateDamaged as error:
+            backup.place.setup.observer.warn(error.message)
+        else:
+            times[backup.at_of(snapshot.time_ms)] = _time_of(state) if state else snapshot.time_ms
+    if backup.unfinished:
+        times[UNFINISHED] = 0
+    return [CopyTime(at, time_ms) for at, time_ms in times.items()]
 
 
 async def _listed_times(setup: Setup, copy: str, every: bool, key: BackupKey | None) -> list[CopyTime]:

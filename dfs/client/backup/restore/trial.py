@@ -10,12 +10,16 @@ from collections import Counter
 from dfs.client.backup.options import Setup
 from dfs.client.backup.restore.dating import Dating, unfinished_round
 from dfs.client.backup.restore.folder import Inventory
+from dfs.client.backup.restore.moment import OneMoment, gone_since, mixed_with
 from dfs.client.backup.restore.named import check_writer, for_copy
+from dfs.client.backup.restore.repositories import open_backup
+from dfs.client.backup.restore.snapshot import Readable, SnapshotLocation
 from dfs.client.backup.source import exact_settings
 from dfs.client.backup.target import census
 from dfs.client.backup.target.catalog import Catalog, path_of, title_of
 from dfs.client.backup.target.keys import load_with
-from dfs.client.backup.target.locations import BucketLocation, Location, open_location
+from dfs.client.backup.target.locations import BucketLocation, open_location
+from dfs.client.backup.target.past import Earlier
 from dfs.client.backup.target.sample import Sample, length_to_read
 from dfs.client.backup.target.state import State
 from dfs.client.errors import ChunkUnreadable, DFSError, FileNotFound, Unavailable
@@ -37,8 +41,13 @@ async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialRe
     :param copy: the address of a copy, or the name of its mirror.
     """
     setup, address = await for_copy(setup, copy)
-    async with open_location(setup, address) as opened:
-        top, state = await load_with(opened, key, None, lambda location: location.load())
+    async with open_location(setup, address) as opened, open_backup(opened, key) as backup:
+        top: Readable
+        if backup:
+            top = await backup.named_by(opened, None)
+            state = await top.load()
+        else:
+            top, state = await load_with(opened, key, None, lambda location: location.load())
         if state is None:
             raise FileNotFound(f"no mirror has written to {top.title}", "give the target of the mirror")
         check_writer(top, copy.partition("/")[0], state)
@@ -48,11 +57,11 @@ async def try_restore(setup: Setup, copy: str, key: BackupKey | None) -> TrialRe
 class _Trial:
     def __init__(self, setup: Setup) -> None:
         self._setup = setup
-        self._sample: Sample[tuple[Location, str, str, Entry]] = Sample(setup.runtime.entropy(16))
+        self._sample: Sample[tuple[Readable, str, str, Entry]] = Sample(setup.runtime.entropy(16))
         self._counts: Counter[str] = Counter()
 
-    async def run(self, top: Location, state: State, key: BackupKey | None) -> TrialResult:
-        is_encrypted = isinstance(top, BucketLocation) and top.encryption is not None
+    async def run(self, top: Readable, state: State, key: BackupKey | None) -> TrialResult:
+        is_encrypted = isinstance(top, SnapshotLocation) or (isinstance(top, BucketLocation) and bool(top.encryption))
         saved: SavedUsers | None = None
         time_ms = state.position_ms if state.position else None
         lagging = {}
@@ -60,9 +69,10 @@ class _Trial:
             catalog = Catalog.of(state, top.title)
             if key is not None:
                 saved = await self._setup.runtime.threads.run(key.open, catalog.sealed_users)
-            dating = Dating(state, catalog)
+            moment = await OneMoment.of(top, state, catalog)
+            dating = moment.dating(state, catalog, is_past=False)
             for folder in catalog.buckets:
-                await self._try_bucket(top.below(path_of(folder)), folder, catalog, dating)
+                await self._try_bucket(top.below(path_of(folder)), folder, catalog, moment, dating)
             dating.name_lagging(self._setup.observer)
             time_ms = dating.oldest_ms
             lagging = dating.lagging
@@ -96,7 +106,9 @@ class _Trial:
         self._counts["failed"] += 1
         self._setup.observer.failed(name, error)
 
-    async def _try_bucket(self, location: Location, folder: str, catalog: Catalog, dating: Dating) -> None:
+    async def _try_bucket(
+        self, location: Readable, folder: str, catalog: Catalog, moment: OneMoment, dating: Dating
+    ) -> None:
         try:
             state = await location.load()
             if state is None or state.folder != folder:
@@ -106,6 +118,8 @@ class _Trial:
                 exact_settings.stored_in(state.settings)
                 dating.add(state)
                 await self._count_files(location, state)
+            if earlier := await moment.copy_of(location, state):
+                await self._count_gone_files(earlier, location)
         except Unavailable:
             raise
         except DFSError as error:
@@ -113,7 +127,7 @@ class _Trial:
         except CommandFailed as error:
             self._fail(title_of(folder), DFSError(error.message, error.hint))
 
-    async def _count_files(self, location: Location, state: State) -> None:
+    async def _count_files(self, location: Readable, state: State) -> None:
         """Compare the names of one bucket's copy with the mirror's record, and offer its files to the sample."""
         inventory = Inventory(state)
         async for path, entry in inventory.count(location.listing()):
@@ -133,14 +147,24 @@ class _Trial:
             hint = "unless a round is deleting files just now, `dfs mirror check NAME --repair` copies them again"
             self._setup.observer.warn(f"the copy of {title} lacks at least {count(missing, 'file')}", hint)
 
-    async def _try_file(self, location: Location, folder: str, path: str, listed: Entry) -> None:
+    async def _count_gone_files(self, earlier: Earlier, location: Readable) -> None:
+        """Offer the files that a restore would add from the moment of all buckets."""
+        files = 0
+        async for path, entry in gone_since(earlier, location):
+            self._sample.offer((earlier.location, earlier.state.folder, path, entry), entry.size)
+            self._counts["bytes"] += entry.size
+            files += 1
+        if files:
+            raise mixed_with(files)
+
+    async def _try_file(self, location: Readable, folder: str, path: str, listed: Entry) -> None:
         wanted = length_to_read(listed.size)
         try:
             await _read(location, path, listed, wanted)
         except Unavailable:
             raise
         except DFSError as error:
-            present = await location.lookup(path)
+            present = listed if location.is_past else await location.lookup(path)
             is_replaced = present is None or _version_of(present) != _version_of(listed)
             if not is_replaced or (present and present.size < 0):  # else a running mirror has changed it meanwhile
                 self._fail(folder + path, error)
@@ -152,7 +176,7 @@ def _version_of(entry: Entry) -> object:
     return entry.info.file_id if entry.info else entry.etag
 
 
-async def _read(location: Location, path: str, listed: Entry, wanted: int) -> None:
+async def _read(location: Readable, path: str, listed: Entry, wanted: int) -> None:
     """Read so many bytes of a file.  The location verifies them.  Raises DFSError."""
     async with location.reading(path, listed) as read:
         for offset in range(0, wanted, READ_LENGTH):

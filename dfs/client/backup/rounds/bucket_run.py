@@ -1,28 +1,31 @@
 """Mirrors one bucket for a mirror of all buckets.  Its rounds are those of any mirror; whole.py says when they run."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from math import inf
 from typing import Any
 
 from attrs import evolve
 
+from dfs.client.admin.mirror_records import MirrorRecords
 from dfs.client.backup.options import MirrorOptions, Setup
+from dfs.client.backup.rounds.moments import Instant, instant_of
+from dfs.client.backup.rounds.other_backups import holds_a_backup, not_copied
 from dfs.client.backup.rounds.pace import Pace
 from dfs.client.backup.rounds.rounds import Round
 from dfs.client.backup.rounds.run import MAX_BACKOFF, MAX_REST, Runner, check_owner, cut_text
 from dfs.client.backup.source import exact_settings
 from dfs.client.backup.source.views import SourceView
 from dfs.client.backup.target.catalog import owner_of
-from dfs.client.backup.target.locations import FolderLocation, Location
+from dfs.client.backup.target.locations import Location
 from dfs.client.backup.target.removable import DiskNotes
-from dfs.client.backup.target.state import OWN_FILES, State, StateDamaged, StateEncrypted
+from dfs.client.backup.target.state import OWN_FILES, State
 from dfs.client.base import BaseClient
-from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError
+from dfs.client.errors import BadRequest, DFSError
 from dfs.client.results import RoundResult
 from dfs.client.sync.bucket_settings import Stored
 from dfs.health.words import shell_word
-from dfs.protocol.messages import ALL_BUCKETS, HistorySettings, Mirror, MirrorBucket, MirrorStep
+from dfs.protocol.messages import HistorySettings, Mirror, MirrorBucket, MirrorStep
 from dfs.runtime.errors import CommandFailed, UsageError
 
 
@@ -32,11 +35,19 @@ class BucketRunner(Runner):
     :param setup: has the rate limit that all buckets share.
     :param number: that of the process.
     :param pace: that of the mirror of all buckets.
+    :param on_copied: is called with the snapshot of each round that has saved its state.
     :ivar is_gone: the bucket is gone or is left out, and the target has no file of it.
     """
 
     def __init__(
-        self, setup: Setup, options: MirrorOptions, folder: str, cluster: str, number: int, pace: Pace
+        self,
+        setup: Setup,
+        options: MirrorOptions,
+        folder: str,
+        cluster: str,
+        number: int,
+        pace: Pace,
+        on_copied: Callable[[Instant], None],
     ) -> None:
         super().__init__(setup, options)
         self._setup = setup
@@ -44,6 +55,7 @@ class BucketRunner(Runner):
         self._cluster = cluster
         self._number = number
         self._pace = pace
+        self._on_copied = on_copied
         self._disk = DiskNotes(False)  # the mirror of all buckets tells of its disk
         self._retry_pause = 0.0  # after the last of some failed tries in a row, or 0
         self._former_owners: Collection[str] = ()
@@ -81,9 +93,11 @@ class BucketRunner(Runner):
         self._rest_until = self._reactor.seconds() + self._retry_pause
 
     async def catch_up(
-        self, client: BaseClient, location: Location, former_owners: Collection[str]
+        self, client: BaseClient, location: Location, former_owners: Collection[str], since: int
     ) -> list[RoundResult]:
-        """Run a round, and one more if that had an old snapshot.  An error is reported to the cluster, and raised."""
+        """Run a round, and one more if that had a snapshot from before the stamp ``since``.  An error is reported to
+        the cluster, and raised.
+        """
         source = SourceView.of_bucket(client, self._folder)
         began = self._reactor.seconds()
         self._former_owners = former_owners
@@ -92,7 +106,7 @@ class BucketRunner(Runner):
         try:
             await self._check_not_a_backup(source, location)
             mirror, _ = await self._find(source)
-            is_resumed = mirror.round > 0 and not self._renews
+            is_resumed = 0 < mirror.round < since and not self._renews
             done, result = await self._round(source, mirror, location, {})
             results.append(result)
             if is_resumed:
@@ -118,22 +132,10 @@ class BucketRunner(Runner):
         return results
 
     async def _check_not_a_backup(self, source: BaseClient, location: Location) -> None:
-        """Raises CommandFailed if the bucket holds the backup of another cluster.  Two clusters that back each other up
-        would copy their copies without end.
-        """
-        if not self._folder:
-            return
-        try:
-            state = await FolderLocation(self._setup, source, self._folder, self._folder).load()
-            is_backup = state is not None and state.folder == ALL_BUCKETS
-        except ChunkUnreadable, StateDamaged:  # it is only a file of that name
-            return
-        except StateEncrypted as encrypted:
-            is_backup = encrypted.is_top
-        if is_backup:
+        """Raises CommandFailed if the bucket holds the backup of another cluster."""
+        if await holds_a_backup(self._setup, source, self._folder):
             self.is_gone = not await has_files(location)
-            command = f"dfs mirror exempt {shell_word(self._folder)}"
-            raise CommandFailed(f"it holds the backup of another cluster, which is not copied; run `{command}`")
+            raise CommandFailed(not_copied(self._folder))
 
     async def _find(self, client: BaseClient) -> tuple[Mirror, bool]:
         """Fetch the bucket's mirror record, and whether the bucket has changed.  No process number is compared here:
@@ -141,6 +143,10 @@ class BucketRunner(Runner):
         """
         found = await client.mirrors.find(self._options.name)
         return found.mirror, found.lag_ms is not None
+
+    async def _other_folders(self, client: BaseClient) -> list[str]:
+        left_out = (await MirrorRecords(client._context).find(self._options.name)).details.left_out
+        return [each.folder async for each in client.folders.usage() if each.folder not in (self._folder, *left_out)]
 
     async def _load(self, mirror: Mirror, location: Location) -> State | None:
         """Load the state of the bucket's copy from the target, or None if it has none.  A state that is taken over
@@ -189,6 +195,8 @@ class BucketRunner(Runner):
     async def _keep(self, work: Round, location: Location) -> bool | None:
         """Only note what was saved.  The mirror of all buckets has the target take its snapshots, once for all."""
         self.saved_stamp = work.next_state().stamp
+        if not work.lack_of_room:
+            self._on_copied(instant_of(work.mirror))
         return None
 
     def _confirmation(self, mirror: Mirror) -> str:

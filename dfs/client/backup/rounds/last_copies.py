@@ -35,9 +35,10 @@ class LastCopies:
     :param source: shows the folder at the round's snapshot.
     :param missed: the state of a target that has missed rounds, as when it was put back.  Otherwise None.
     :ivar awaited: the paths whose delete is held.  The round sets them before it copies.
+    :ivar overwritten: the paths whose overwrite is held, because the folder has lost most of its bytes.
     :ivar gap_until: is set in their place after a gap in the feed.  The deletes up to this stamp are held.
     :ivar held: how many changes were held back.
-    :ivar held_as_lost: how many of them are not among ``awaited``.
+    :ivar held_as_lost: how many of them are neither ``awaited`` nor ``overwritten``.
     :ivar holds_a_copy: one of them is no delete, so the target lacks a file of the round's snapshot.
     """
 
@@ -57,6 +58,7 @@ class LastCopies:
         self._mirror = mirror
         self._missed = missed
         self.awaited = set[str]()
+        self.overwritten = set[str]()
         self.gap_until = 0
         self.held = self.held_as_lost = 0
         self.holds_a_copy = False
@@ -78,6 +80,8 @@ class LastCopies:
             reason = "it was overwritten or made anew, perhaps after it was deleted with most of its folder"
         elif change.path in self.awaited:
             reason = "it was deleted with most of its folder, and another file has its name"
+        elif change.path in self.overwritten:
+            reason = "it was overwritten with most of its folder"
         else:
             self.held_as_lost += 1
             reason = f"it was {'deleted' if change.action == 'delete' else 'replaced'} while it could not be read"
@@ -88,6 +92,8 @@ class LastCopies:
         at_target = change.entry if change.action == "delete" else change.former
         if at_target is None or not at_target.size:
             return False
+        if change.path in self.overwritten:
+            return True
         successor = change.entry.info if change.action == "copy" else None
         formers = await self._former_files(self._mirror.folder + change.path, self._since(change))
         if successor is not None and self.gap_until and await self._is_held_in_gap(change.path, at_target):

@@ -3,9 +3,11 @@
 The feed does not say which delete and which new name belong together.  But a copy has a stamp of its file's bytes, time
 and properties.  So a copy whose name has vanished serves a new name whose file has that stamp.  The round compares
 that name again afterwards, and sends the file if anything differs.
+
+The copy of a file of which only the time or the properties have changed is reused in the same way, under its own name.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
 
 from dfs.client.backup.target import census
@@ -44,3 +46,13 @@ async def reuse_renamed(route: ToMirror, vanished: Listing, steps: AsyncIterator
         async for batch in batches(pairs(), BATCH_NAMES):
             reused |= await route.reuse(batch)
     return reused
+
+
+async def needing_bytes(route: ToMirror, copies: AsyncIterator[Change], counts: Counter[str]) -> AsyncIterator[Change]:
+    """Carry out the copies that need only a new record, and count them as ``files``.  Yields the others."""
+    async for batch in batches(copies, BATCH_NAMES):
+        done = await route.update_records(batch)
+        counts.update(files=len(done))
+        for change in batch:
+            if change.path not in done:
+                yield change

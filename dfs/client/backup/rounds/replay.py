@@ -9,15 +9,17 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
-from dfs.protocol.messages import ChangeKind
+from dfs.protocol.messages import Cause, ChangeKind
 
 
 class Event(NamedTuple):
-    """A row of the feed: a path got a file, or lost it."""
+    """A row of the feed: a path got a file of this size, or lost it."""
 
     stamp: int
     path: str
     kind: ChangeKind
+    size: int = 0
+    cause: Cause = Cause.PLAIN
 
 
 class Low(NamedTuple):

@@ -7,7 +7,8 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - A name is deleted only if the source has a record that it was: a row of the feed, or a difference of two snapshots.
   That a listing lacks it is never enough.  A record from before the target's first round counts only for the very file
   that an earlier mirror has copied (leftovers.py).
-- On a disk and at a service, the copies of renamed files are reused first (renames.py).
+- On a disk and at a service, the copies of renamed files are reused first (renames.py).  So is that of a file whose
+  bytes have not changed.
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
   Only a full disk gets them, because it keeps deleted files in its past, where the owner can erase them (room.py).
 - A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
@@ -15,22 +16,25 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - The copy of a file that the source has lost is neither deleted nor replaced without a confirmation (last_copies.py).
 - Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are counted by themselves.
   Meanwhile the mirror's position stays, but the state's moves on.  So a round copies only what changed since the last.
+- If most of the folder's bytes are gone under every name, the overwrites are held back too (losses.py).
 - A held delete ends only by its own file's return or by a confirmation.  It is never judged again.
 """
 
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any, cast
 
 from attrs import evolve
 
+from dfs.client.backup import mass_loss
 from dfs.client.backup.options import Setup
 from dfs.client.backup.rounds import replay
 from dfs.client.backup.rounds.last_copies import LastCopies
 from dfs.client.backup.rounds.leftovers import PRUNE_HINT, find_leftovers, was_deleted
-from dfs.client.backup.rounds.renames import reuse_renamed
-from dfs.client.backup.target import census
+from dfs.client.backup.rounds.losses import Losses, count_found
+from dfs.client.backup.rounds.renames import needing_bytes, reuse_renamed
+from dfs.client.backup.target import census, past
 from dfs.client.backup.target.locations import (
     BucketLocation,
     FolderLocation,
@@ -40,7 +44,7 @@ from dfs.client.backup.target.locations import (
     stored_entry,
 )
 from dfs.client.backup.target.marker import saved_marker
-from dfs.client.backup.target.state import DELETE, OWN_FILES, STATE, State, StateDamaged
+from dfs.client.backup.target.state import DELETE, OWN_FILES, STATE, State, StateDamaged, Watch
 from dfs.client.base import BaseClient
 from dfs.client.errors import (
     BadRequest,
@@ -54,13 +58,14 @@ from dfs.client.errors import (
 )
 from dfs.client.folders import is_marker
 from dfs.client.many_files.many import Ended
+from dfs.client.past.undo import Difference, compare_listings
 from dfs.client.results import RoundResult
 from dfs.client.sync.bucket import Full
 from dfs.client.sync.compare import BATCH_NAMES, Change, Entry, Listing, Step, stored_listing
 from dfs.client.sync.route import RequestFailed
 from dfs.health.words import count
-from dfs.protocol.messages import ChangeKind, Mirror, Moment
-from dfs.runtime.concurrency import batches, gather
+from dfs.protocol.messages import Cause, ChangeKind, FileInfo, Mirror, Moment
+from dfs.runtime.concurrency import batches, gather, next_or
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.locks import Semaphore, locked
 lazy from dfs.client.sync.s3 import ToMirror
@@ -83,12 +88,20 @@ class Round:
     One round of a mirror.
 
     :param retries: also try the owed names again.
+    :param other_folders: gives the other buckets that the mirror copies.
     :ivar obstacle: why the round could not finish, apart from ``held`` deletes.
     :ivar lack_of_room: in its place, why some files did not fit on the disk in a round that holds deletes.
     """
 
     def __init__(
-        self, setup: Setup, client: BaseClient, mirror: Mirror, location: Location, state: State, retries: bool
+        self,
+        setup: Setup,
+        client: BaseClient,
+        mirror: Mirror,
+        location: Location,
+        state: State,
+        retries: bool,
+        other_folders: Callable[[], Awaitable[list[str]]],
     ) -> None:
         self._setup = setup
         self._client = client
@@ -105,6 +118,14 @@ class Round:
         self._has_missed_rounds = 0 < state.position < mirror.position  # as when the target was put back
         missed = state if self._has_missed_rounds else None
         self._last_copies = LastCopies(setup, client, self._source, mirror, location, missed)
+        self._former = client.at(self._moment(mirror.position))
+        self._other_folders = other_folders
+        self._losses = Losses(self._former, self._source, self._all_files)
+        self._watch = state.watch
+        self._formers = set[str]()  # the changed paths that had a file at the position
+        self._harmless = set[str]()  # the changed paths that neither had a file then, nor can have got one of those
+        self._moved_away = 0  # files that other buckets have got, if the guard has asked for them
+        self._bytes = 0  # of the round's snapshot
         self._marker: dict[str, Any] = {}
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
@@ -118,6 +139,11 @@ class Round:
         self.lack_of_room: DFSError | None = None
 
     @property
+    def mirror(self) -> Mirror:
+        """The cluster's record as it was when the round began."""
+        return self._mirror
+
+    @property
     def is_finished(self) -> bool:
         return self.obstacle is None and not self.held
 
@@ -125,6 +151,11 @@ class Round:
     def is_mass_delete(self) -> bool:
         """Whether a mass delete is held back, and not only the changes of lost files."""
         return self._is_guarding and self.held > self._last_copies.held_as_lost
+
+    @property
+    def mass_loss(self) -> int:
+        """How many files the folder has lost, if that raises the alarm.  It is known before anything is copied."""
+        return self._losses.files if self._losses.alarm else 0
 
     @property
     def has_given_way(self) -> bool:
@@ -173,10 +204,14 @@ class Round:
         if isinstance(self._location, BucketLocation):
             await self._reuse_renamed(vanished, copies())
             vanished = partial(_without, vanished, self._moved)
-        await self._count(changes)
+        await self._count(events)
+        await self._judge_losses(events)
         held, allowed = await self._guard(vanished, events)
 
         allowed_copies = self._last_copies.allowed(self._only("copy", copies()))
+        if isinstance(self._location, BucketLocation):
+            allowed_copies = needing_bytes(cast("ToMirror", self._route), allowed_copies, self.counts)
+        allowed_copies = self._noting_sizes(allowed_copies)
         try:
             await self._route.transfer(allowed_copies, self._ended, self._setup.observer.progress)
         except Full as error:  # a disk has no room even for a short file
@@ -211,8 +246,11 @@ class Round:
         mirror = self._mirror
         found = self._census
         peak = self._peak()
+        if self.held:  # the next round counts those files again
+            peak = peak[0] + self._moved_away, peak[1]
         state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed, ended_ms=0)
         state = evolve(state, mass_delete_at=mirror.round if self.is_mass_delete else 0)
+        state = evolve(state, watch=self._next_watch())
         if self._marker or not self.held:  # the copy of a removed folder keeps its mode
             state = evolve(state, marker=self._marker)
         is_met_again = self.lack_of_room or self._last_copies.holds_a_copy or (self.held and self._has_missed_rounds)
@@ -234,6 +272,15 @@ class Round:
         state = evolve(state, census=census.encode(found), census_at=mirror.round)
         return evolve(state, is_holding=False, files=found.total(), peak=files, peak_ms=at_ms)
 
+    def _next_watch(self) -> Watch:
+        mirror = self._mirror
+        alarm = self._losses.alarm
+        if self.held:
+            return evolve(self._watch, alarm_at=mirror.round if alarm else 0, kept_from_ms=alarm.mark if alarm else 0)
+        windows = "" if alarm else mass_loss.encode(self._losses.windows)  # the target had none of the lost files
+        ended_ms = int(self._setup.runtime.wall_time() * 1000)
+        return Watch(mirror.round, mirror.round_ms, ended_ms, self._census.total(), self._bytes, windows)
+
     # ---- what has changed
 
     async def _changes(self, since: int) -> dict[str, ChangeKind] | None:
@@ -252,24 +299,39 @@ class Round:
                 return None
             for each in page.changes:
                 if each.stamp <= self._mirror.round and each.kind is not ChangeKind.ERASED:  # of an older version
-                    found.append(replay.Event(each.stamp, each.name.removeprefix(self._folder), each.kind))
+                    path = each.name.removeprefix(self._folder)
+                    found.append(replay.Event(each.stamp, path, each.kind, each.size, each.cause))
             after = page.position
         return found
 
-    async def _count(self, changes: dict[str, ChangeKind] | None) -> None:
+    async def _count(self, events: list[replay.Event] | None) -> None:
         """Count the files of the round's snapshot: from the last census and the changes, or else from a listing."""
         mirror = self._mirror
         state = self._state
-        if changes is None or self.is_full or state.census_at != mirror.position:
-            self._census = await census.take(stored_listing(self._source, self._folder))
+        changes = None if events is None else replay.last_changes(events)
+        is_counted = state.census_at == state.watch.stamp == mirror.position
+        if changes is None or self.is_full or not is_counted:
+            self._census, self._bytes = await census.take_with_bytes(stored_listing(self._source, self._folder))
         else:
-            before = partial(stored_entry, self._client.at(self._moment(mirror.position)), self._folder)
+            before = partial(stored_entry, self._former, self._folder)
+            formers = self._noting_formers(self._looked_up(partial(_sorted, set(changes)), before))
+            gone, gone_bytes = await census.take_with_bytes(formers)
+            put = list(filter(census.is_file, _paths(changes, ChangeKind.PUT)))
             self._census = census.decode(state.census)
-            self._census.update(map(census.slot, filter(census.is_file, _paths(changes, ChangeKind.PUT))))
-            self._census.subtract(await census.take(self._looked_up(partial(_sorted, set(changes)), before)))
+            self._census.update(map(census.slot, put))
+            self._census.subtract(gone)
+            sizes = {each.path: each.size for each in events or ()}
+            self._bytes = state.watch.bytes - gone_bytes + sum(sizes[path] for path in put)
+            renamed = {each.path for each in events or () if each.cause is Cause.COPY}.intersection(put)
+            self._harmless = changes.keys() - self._formers - (renamed if self._formers else set())
         if not state.census:  # its numbers count markers too
             markers = max(0, mirror.round_files - self._census.total())
             self._state = evolve(state, files=max(0, state.files - markers), peak=max(0, state.peak - markers))
+
+    async def _noting_formers(self, formers: Listing) -> Listing:
+        async for path, entry in formers:
+            self._formers.add(path)
+            yield path, entry
 
     async def _vanished_in_gap(self) -> AsyncIterator[str]:
         if self._mirror.position >= self._state.first:
@@ -285,8 +347,7 @@ class Round:
             assert one.info is not None and other.info is not None
             return one.info.last_change_ms == other.info.last_change_ms
 
-        former = self._client.at(self._moment(self._mirror.position))
-        now, before = (partial(stored_listing, client, self._folder) for client in (self._source, former))
+        now, before = (partial(stored_listing, client, self._folder) for client in (self._source, self._former))
         replaced = 0
         async for step in evolve(comparison(self._route, now, before, False), is_same=is_same).changes():
             assert isinstance(step, Change)
@@ -310,9 +371,12 @@ class Round:
     async def _only(self, action: str, steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
         async for step in steps:
             if isinstance(step, Change) and step.action == action:
-                if action == "copy":
-                    self._sizes[step.path] = step.entry.size
                 yield step
+
+    async def _noting_sizes(self, copies: AsyncIterator[Change]) -> AsyncIterator[Change]:
+        async for change in copies:
+            self._sizes[change.path] = change.entry.size
+            yield change
 
     # ---- copies and deletes
 
@@ -411,6 +475,58 @@ class Round:
             message = f"{self._location.title} has {count(found.files, 'file')} that the source lacks"
             self._setup.observer.warn(message, PRUNE_HINT)
 
+    # ---- the guard against a source that has lost its bytes
+
+    async def _judge_losses(self, events: list[replay.Event] | None) -> None:
+        """Decide on the alarm, and have the target keep its past while that lasts."""
+        mirror = self._mirror
+        if self._watch.stamp == mirror.round:  # this round has ended before, and the cluster has not heard of it
+            self._losses.windows = mass_loss.decode(self._watch.windows)
+        elif mirror.position:
+            if self._watch.stamp != mirror.position:
+                found, size = await census.take_with_bytes(stored_listing(self._former, self._folder))
+                self._watch = Watch(mirror.position, mirror.position_ms, self._state.round_end_ms, found.total(), size)
+
+            paths = None if events is None else {each.path for each in events}
+            if mirror.confirmed and (later := await self._events(mirror.confirmed)) is not None:
+                covered = {each.path for each in events or () if each.stamp <= mirror.confirmed}
+                paths = {each.path for each in later} - covered
+                self._watch = evolve(self._watch, windows="")
+                if self._watch.alarm_at <= mirror.confirmed or not paths:
+                    self._watch = evolve(self._watch, alarm_at=0)
+            await self._losses.judge(self._watch, partial(self._differences, paths), mirror.round // 1000)
+
+        alarm = self._losses.alarm
+        await past.keep_from(self._location, alarm.mark if alarm else None)
+
+    async def _differences(self, paths: set[str] | None) -> AsyncIterator[Difference]:
+        """The files at the position and now, for these paths.  With None, for all that differ."""
+        if paths is None:
+            async for each in compare_listings(self._former.list(self._folder), self._source.list(self._folder)):
+                if census.is_file(each.name.removeprefix(self._folder)):
+                    yield each
+            return
+
+        async def infos(client: BaseClient) -> AsyncIterator[FileInfo]:
+            files = partial(_sorted, set(filter(census.is_file, paths - self._harmless)))
+            async for _, entry in self._looked_up(files, partial(stored_entry, client, self._folder)):
+                assert entry.info is not None
+                yield entry.info
+
+        async for each in compare_listings(infos(self._former), infos(self._source)):
+            yield each
+
+    async def _all_files(self) -> AsyncIterator[FileInfo]:
+        """The files of the round's snapshot, and those that the mirror's other buckets have now."""
+        for listing in self._source.list(self._folder), self._files_of(await self._other_folders()):
+            async for info in listing:
+                yield info
+
+    async def _files_of(self, folders: list[str]) -> AsyncIterator[FileInfo]:
+        for folder in folders:
+            async for info in self._client.list(folder):
+                yield info
+
     # ---- the guard against a source that was emptied
 
     async def _guard(self, vanished: Paths, events: list[replay.Event] | None) -> tuple[int, Paths | None]:
@@ -435,6 +551,7 @@ class Round:
             mass_delete = max(MASS_DELETE, left + 1) if left else 1  # an emptied folder is one, however small it was
             self._is_guarding = was_held or held >= mass_delete
             allowed = partial(_without, vanished, deleted)
+        self._is_guarding |= self._losses.alarm is not None
         if not self._is_guarding:
             return 0, vanished
 
@@ -443,6 +560,8 @@ class Round:
             self._last_copies.awaited = replay.awaited(events, held_until, state.position)
         elif self._mirror.position:
             self._last_copies.gap_until = held_until
+        if self._losses.alarm:
+            self._last_copies.overwritten = {name.removeprefix(self._folder) for name in self._losses.overwritten}
         return held, allowed if held else vanished
 
     async def _count_if_copied(self, vanished: Paths) -> int:
@@ -455,7 +574,9 @@ class Round:
     async def _has_lost_most(self, events: list[replay.Event] | None) -> bool:
         """Whether the folder had lost most or all of its files at any time since the last finished round."""
         if events is None:  # a file that was deleted and has come back then looks like one that was replaced
-            return self._has_shrunk(await self._count_replaced()) or await self._is_emptied(self._vanished_in_gap)
+            if self._has_shrunk(replaced := await self._count_replaced()) and self._mirror.position:
+                await self._count_moved_away(None)
+            return self._has_shrunk(replaced) or await self._is_emptied(self._vanished_in_gap)
 
         events = [each for each in events if census.is_file(each.path)]
         former = self._client.at(self._moment(self._mirror.position))
@@ -463,14 +584,23 @@ class Round:
         existed = {path async for path, _ in self._looked_up(changed, partial(stored_entry, former, self._folder))}
         low = replay.low_of(events, existed)
         regained = low.regained if self._mirror.position else 0
+        if self._has_shrunk(regained) and self._mirror.position:
+            await self._count_moved_away({each.path for each in events})
         return self._has_shrunk(regained) or await self._is_emptied(partial(_sorted, low.gone))
+
+    async def _count_moved_away(self, paths: set[str] | None) -> None:
+        """Count the deleted files whose bytes the mirror's other buckets have.  They are no loss."""
+        if folders := await self._other_folders():
+            elsewhere = partial(self._files_of, folders)
+            self._moved_away = await count_found(partial(self._differences, paths), elsewhere)
 
     def _peak(self) -> tuple[int, int]:
         """The most files that the folder had within a day, and when.  A slow `rm -r` spans several rounds."""
         state = self._state
         now_ms = self._mirror.round // 1000
         is_valid = state.is_holding or 0 < state.peak_ms > now_ms - DAY_MS
-        return (state.peak, min(state.peak_ms, now_ms)) if is_valid else (state.files, now_ms)
+        files, at_ms = (state.peak, min(state.peak_ms, now_ms)) if is_valid else (state.files, now_ms)
+        return files - self._moved_away, at_ms
 
     def _has_shrunk(self, regained: int) -> bool:
         """Whether the folder had lost so many files that deletes must be held, before it regained some."""
@@ -485,7 +615,7 @@ class Round:
         gone = vanished()
         after = ""
         had_any = not self._mirror.position
-        path = await anext(gone, None)
+        path = await next_or(gone, None)
         own = [self._folder + name for name in OWN_FILES]
         delimiter = "" if self._folder else "/"  # the folder "" has only the files outside buckets
         while True:
@@ -494,7 +624,7 @@ class Round:
                 return had_any
             for name in (each.name for each in page.files if not is_marker(each) and each.name not in own):
                 while path is not None and self._folder + path < name:
-                    path = await anext(gone, None)
+                    path = await next_or(gone, None)
                 if path is None or self._folder + path != name or not self._mirror.position:
                     return False
                 had_any = True

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 from math import inf
 from typing import Any
 
@@ -42,6 +43,7 @@ MAX_BACKOFF = 60.0
 WATCH_INTERVAL = 5.0
 """Seconds after which a long round checks whether it may still write.  In a bucket nothing else stops it."""
 
+FULL_AFTER_LOSS = "the disk is full, and keeps the files from before that loss until you confirm it"
 TAKE_OVER = "choose another target; to overwrite this one, run the command once with --once --take-over"
 
 
@@ -125,14 +127,14 @@ class Runner:
         self._encrypts_since = None
         mirror = (await self._find(client))[0]
         await client.mirrors.move(mirror, self._number, MirrorStep.REPORT)  # may this user run it?
-        await safeguards.check_encryption(client, self._options, self._setup.stored is not None)
+        await safeguards.check_encryption(client, self._options, self._setup.stored)
         if not self._target.title:
             self._target = self._setup.reported(under(self._options.target))
         try:
             setup = await with_key_of(self._setup, client, mirror.name)
             self._encrypts_since = mirror.added if setup.key else 0
             await self._prepare_directory(client, mirror)
-            async with removable.open_target(setup, client, mirror, self._options.target) as location:
+            async with removable.open_target(setup, client, mirror, self._options.target, self._state_at) as location:
                 if disk := directory_of(location):
                     disk.mirror_name = mirror.name
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
@@ -160,6 +162,10 @@ class Runner:
             _, warning = await removable.prepare(self._setup, client, self._options.target)
             if warning:
                 self._observer.warn(warning)
+
+    async def _state_at(self, location: Location) -> State | None:
+        """Read whose backup lies on a disk that may be another mirror's."""
+        return await location.load()
 
     async def _may_take_over(self, client: BaseClient, location: Location) -> bool:
         """Whether a stored target still holds the copy that an admin has let this mirror take over.  The consent ends
@@ -310,7 +316,8 @@ class Runner:
             state = await self._begin_at_target(client, mirror, location, state, settings)
             epoch = await location.epoch()
             state = evolve(state, position=state.position if state.is_of(epoch) else 0, own_epoch=epoch)
-            work = Round(self._setup, client, mirror, await location.fenced(state), state, retries)
+            others = partial(self._other_folders, client)
+            work = Round(self._setup, client, mirror, await location.fenced(state), state, retries, others)
             work.counts = counts
             await self._watched(work, client, mirror, location)
             if work.has_given_way:
@@ -327,18 +334,7 @@ class Runner:
                 keeps_past = await self._keep(work, location)
 
             renews = not work.is_finished
-            problem = work.obstacle.message if work.obstacle else ""
-            reported = await self._report(
-                client,
-                mirror,
-                MirrorStep.REPORT if renews else MirrorStep.FINISH,
-                problem=cut_text(problem),
-                refused=len(work.owed),
-                held_deletes=work.held,
-                keeps_past=keeps_past,
-            )
-            if work.lack_of_room:  # only a report without a problem fixes what a confirmation covers
-                await self._report(client, reported, MirrorStep.REPORT, problem=cut_text(work.lack_of_room.message))
+            await self._report_end(client, mirror, work, keeps_past)
         except (CommandFailed, DFSError) as error:
             with suppress(DFSError):
                 if (await client.mirrors.find(mirror.name)).mirror.runner != self._number:
@@ -357,14 +353,34 @@ class Runner:
             self._schedule_retry(has_refused=bool(work.owed))
         if work.held:
             reason = "a file that cannot be read was deleted or replaced"
-            reason = f"most of {mirror.folder or '/'} is gone" if work.is_mass_delete else reason
-            held = DFSError(f"{reason}, so the deletes are held back")
+            reason = f"most of {mirror.folder or '/'} is gone or was overwritten" if work.is_mass_delete else reason
+            held = DFSError(f"{reason}, so those changes are held back")
             hint = f"if you mean them, run `{self._confirmation(mirror)} --count {work.held:d}`"
             self._observer.problem(held, hint)
 
         result = work.result(self._reactor.seconds() - began)
         self._observer.round_ended(result)
         return work, result
+
+    async def _report_end(self, client: BaseClient, mirror: Mirror, work: Round, keeps_past: bool | None) -> None:
+        """Tell the cluster how a round has ended.  Only a report without a problem fixes what a confirmation covers, so
+        what is held comes first, and a problem afterwards.
+        """
+        held = work.held or (work.mass_loss if work.obstacle else 0)
+        failure = work.obstacle or work.lack_of_room
+        problem = cut_text(failure.message) if failure else ""
+        if work.mass_loss and work.lack_of_room:
+            problem = FULL_AFTER_LOSS
+
+        step = MirrorStep.FINISH if work.is_finished else MirrorStep.REPORT
+        counts = {"refused": len(work.owed), "held_deletes": held, "keeps_past": keeps_past}
+        reported = await self._report(client, mirror, step, problem="" if held else problem, **counts)
+        if held and problem:
+            await self._report(client, reported, MirrorStep.REPORT, problem=problem)
+
+    async def _other_folders(self, client: BaseClient) -> list[str]:
+        """The other buckets that this mirror copies."""
+        return []
 
     def _schedule_retry(self, has_refused: bool) -> None:
         """Set when the names that the target has refused are tried again.  The wait doubles with each try."""
@@ -435,6 +451,7 @@ class Runner:
             ended.callback(None)
 
         async def watch() -> None:
+            is_alarm_raised = mirror.report.held_deletes > 0
             while True:
                 await wait_at_most(self._reactor, WATCH_INTERVAL, after(ended))
                 if ended.called:
@@ -442,6 +459,9 @@ class Runner:
                 with suppress(DFSError):  # the round finds an outage by itself
                     await self._find(client)
                     await check_descent(client, mirror.name, await self._load(mirror, location))
+                    if work.mass_loss and not is_alarm_raised:  # copying what ransomware has written may take days
+                        await self._report(client, mirror, MirrorStep.REPORT, problem="", held_deletes=work.mass_loss)
+                        is_alarm_raised = True
                     if await giving_way.is_due(self._options.poll_interval) and self._may_give_way(mirror):
                         work.long_files.pause()
 

@@ -5,7 +5,7 @@ The cluster notes which buckets have changed, so a round without changes asks tw
 1. checks whose the target is, that the source descends from what it was given, and that it is as it was left;
 2. saves the users, and the names of new buckets, in the catalog;
 3. gives each bucket that has work a round of its own, BUCKETS_AT_ONCE at a time;
-4. saves the catalog again, with the buckets that still lag, and lets the target take its snapshots.
+4. saves the catalog again, with its moment (moments.py) and the buckets that lag, and lets the target take snapshots.
 
 A bucket that fails rests for a while, and one that takes long goes on beside the next rounds.  So neither holds up the
 others, or the saving of the users.  Each step can be repeated.
@@ -16,8 +16,9 @@ or for a bucket that has no copy yet.
 
 import re
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import suppress
+from functools import partial
 from math import inf
 
 from attrs import evolve
@@ -26,11 +27,13 @@ from twisted.internet.defer import CancelledError, Deferred
 from dfs.client.backup.options import MirrorOptions, Setup
 from dfs.client.backup.rounds.bucket_run import BucketRunner, has_files
 from dfs.client.backup.rounds.leftovers import PRUNE_HINT
+from dfs.client.backup.rounds.moments import Instant, Moments, instant_of
 from dfs.client.backup.rounds.run import MAX_REST, Runner, check_owner, cut_text
+from dfs.client.backup.rounds.users import USERS_KEPT, with_users
 from dfs.client.backup.target import past
-from dfs.client.backup.target.catalog import Catalog, as_text, owner_of, path_of, title_of
+from dfs.client.backup.target.catalog import Catalog, owner_of, path_of, title_of
 from dfs.client.backup.target.descent import check_descent, lineage_of
-from dfs.client.backup.target.locations import Location
+from dfs.client.backup.target.locations import FolderLocation, Location
 from dfs.client.backup.target.state import State, StateDamaged, source_of
 from dfs.client.base import BaseClient
 from dfs.client.errors import ClusterFull, DFSError, Unavailable
@@ -51,8 +54,6 @@ MAX_FORMER_OWNERS = 16
 SLOT_TIMEOUT = 60.0  # seconds for which a round waits while all its slots are taken
 MAX_TEST_WAIT = 86_400.0  # seconds for which the weekly test waits for the buckets that are being copied
 
-USERS_KEPT = "the target keeps the users of the former cluster, because this one has none"
-
 
 class MirrorRunner(Runner):
     """Runs any mirror.  For one of all buckets, ``run`` returns the sums of their rounds."""
@@ -62,7 +63,10 @@ class MirrorRunner(Runner):
         self._running: dict[str, Deferred[None]] = {}
         self._resting: dict[str, BucketRunner] = {}
         self._one_ended: Deferred[None] = Deferred()
-        self._gone: set[str] = set()  # buckets that the catalog is to forget
+        self._gone: dict[str, int] = {}  # buckets that the catalog is to forget, once its moment has this stamp
+        self._moments = Moments()
+        self._of_period = set[str]()  # the buckets that had work when the present period began
+        self._round_stamp = 0
         self._stamps: dict[str, int] = {}  # for the catalog, of the buckets that this process has copied
         self._counts: Counter[str] = Counter()  # of the buckets that have ended since the catalog was saved
         self._crash: Exception | None = None
@@ -148,6 +152,10 @@ class MirrorRunner(Runner):
 
     def _is_wanted(self, bucket: MirrorBucket) -> bool:
         folder = bucket.mirror.folder
+        mirror = bucket.mirror
+        may_wait = self._pace.is_in_period and mirror.position and not (mirror.round or mirror.report.problem)
+        if may_wait and folder not in self._of_period:  # so it gets its snapshot together with the others
+            return False
         return folder not in self._running and self._runner_of(folder).is_due(bucket)
 
     def _is_urgent(self, bucket: MirrorBucket) -> bool:
@@ -157,8 +165,10 @@ class MirrorRunner(Runner):
         return not (bucket.mirror.position or bucket.mirror.round) and self._is_wanted(bucket)
 
     def _runner_of(self, folder: str) -> BucketRunner:
-        known = self._resting.get(folder)
-        return known or BucketRunner(self._setup, self._options, folder, self._cluster, self._number, self._pace)
+        if known := self._resting.get(folder):
+            return known
+        on_copied = partial(self._moments.note_copied, folder)
+        return BucketRunner(self._setup, self._options, folder, self._cluster, self._number, self._pace, on_copied)
 
     # ---- one round
 
@@ -176,25 +186,34 @@ class MirrorRunner(Runner):
         has_work = not is_in_step or await self._has_work(client, whole, page)
         if not is_in_step:
             self._stamps.clear()  # they may be those of another disk
+            self._moments.clear()
             await self._report(client, whole, MirrorStep.DOUBT)
         elif not (owes_snapshot or self._is_reported_wrongly(whole) or has_work):
             return self._sums(whole, state.position_ms, False, began)
 
         await self._disk.begin_round(client, whole)
-        whole = await self._report(client, whole, MirrorStep.BEGIN, problem="")
+        begins_period = has_work and not self._pace.is_in_period
+        was_calm = not self._running
+        whole = await self._report(client, whole, MirrorStep.RENEW if begins_period else MirrorStep.BEGIN, problem="")
         self._has_begun = True
+        self._round_stamp = whole.round
         if has_work:
-            self._pace.note_round(whole)
+            self._pace.note_round(evolve(whole, round=whole.round - 1))  # the buckets' snapshots lie in the period
         try:
             while not (page := await client.mirrors.buckets(whole.name)).is_listed:
                 whole = await self._report(client, whole, MirrorStep.BEGIN)
             if state is not found:  # the buckets' states begin anew too
                 self._stamps.clear()
-                catalog = evolve(catalog, stamps={})
+                catalog = evolve(catalog, stamps={}, moment=0, moment_ms=0)
                 await past.begin(location)
                 await self._warn_of_former_buckets(client, location, catalog)
-            due = {bucket.mirror.folder async for bucket in _buckets_with_work(client, whole)}
-            catalog = await self._with_users(client, evolve(catalog, target_run=target_run))
+            buckets = [each async for each in _buckets_with_work(client, whole)]
+            due = {each.mirror.folder for each in buckets}
+            if begins_period or not is_in_step:
+                self._of_period = due
+            if begins_period and was_calm:
+                self._moments.note_snapshots(instant_of(whole), _copied_among(buckets, catalog))
+            catalog = await with_users(client, whole.name, evolve(catalog, target_run=target_run), self._observer)
             state = await self._copy_buckets(client, location, page, state, catalog, is_saved=state is found)
             counts = await self._finish(client, whole, location, state, is_in_step, due)
         except CommandFailed, DFSError:
@@ -223,14 +242,27 @@ class MirrorRunner(Runner):
         catalog = Catalog.of(state, location.title)
         left_out = (await client.mirrors.find(whole.name)).details.left_out
         for folder in left_out:
+            await past.keep_from(location.below(path_of(folder)), None)  # its alarm has ended
             if folder in catalog.buckets and not await has_files(location.below(path_of(folder))):
-                self._gone.add(folder)
-        catalog = evolve(catalog, buckets=[each for each in catalog.buckets if each not in self._gone])
-        self._gone.clear()
+                self._gone[folder] = 0
+
+        was_calm = not self._running
+        buckets = _copied_among([each async for each in _buckets_with_work(client, whole)], catalog, self._gone)
+        if was_calm:
+            self._moments.note_calm(instant_of(whole), buckets)
+        moment = max(self._moments.newest, Instant(catalog.moment, catalog.moment_ms))
+        catalog = evolve(catalog, moment=moment.stamp, moment_ms=moment.wall_ms)
+
+        gone = {folder for folder, stamp in self._gone.items() if stamp <= moment.stamp}
+        catalog = evolve(catalog, buckets=[each for each in catalog.buckets if each not in gone])
+        self._gone = {folder: stamp for folder, stamp in self._gone.items() if folder not in gone}
         known = catalog.stamps | self._stamps
         self._stamps = {each: known[each] for each in catalog.buckets if each in known}
-        lagging = await _unfinished(client, whole, catalog, due) | {*left_out} & {*catalog.buckets}
-        times = {folder: catalog.time_of(folder, state) for folder in sorted(lagging)}
+        times = {folder: catalog.time_of(folder, state) for folder in left_out if folder in catalog.buckets}
+        for bucket in buckets:
+            if (folder := bucket.mirror.folder) in due and bucket.mirror.position < whole.round:
+                known_ms = 0 if bucket.mirror.report.held_deletes else moment.wall_ms
+                times[folder] = max(known_ms, catalog.time_of(folder, state))
         catalog = evolve(catalog, stamps=dict(self._stamps), lagging=times)
 
         state = evolve(state, position=whole.round, position_ms=whole.round_ms, own_stamp=await location.own_stamp())
@@ -238,7 +270,8 @@ class MirrorRunner(Runner):
         if await location.run_id() != catalog.target_run:  # it may have been put back, and have lost what was copied
             raise Unavailable(f"{location.title} was started again during the round", "run the mirror again")
 
-        keeps_past = self._note_past(await past.keep(location, True), location, counts["ended"] > 0, not is_in_step)
+        kept = await past.keep(location, not await _needs_old_snapshots(client, whole, location))
+        keeps_past = self._note_past(kept, location, counts["ended"] > 0, not is_in_step)
         problem = USERS_KEPT if catalog.are_users_inherited else ""
         await self._report(client, whole, MirrorStep.FINISH, problem=problem, keeps_past=keeps_past)
         return counts
@@ -305,28 +338,6 @@ class MirrorRunner(Runner):
             message = f"{location.title} has {count(len(former), 'bucket')} that the source lacks"
             self._observer.warn(message, PRUNE_HINT)
 
-    async def _with_users(self, client: BaseClient, catalog: Catalog) -> Catalog:
-        """The catalog with the source's present users in it.  A source without users replaces only those that it has
-        removed itself.
-        """
-        sealed, data = await client.mirrors.sealed_users(self._options.name, bytes.fromhex(catalog.digest))
-        would_lose = not sealed.has_users and (catalog.has_users or (catalog.has_keys and not sealed.has_keys))
-        if catalog.are_users_inherited and would_lose:
-            self._observer.problem(DFSError(USERS_KEPT), "bring them back with `dfs mirror restore --all --backup-key`")
-            return catalog
-
-        access = await client.users.whoami()
-        return evolve(
-            catalog,
-            users=as_text(data) or catalog.users,
-            digest=sealed.digest.hex(),
-            has_users=sealed.has_users,
-            has_keys=sealed.has_keys,
-            are_users_inherited=False,
-            is_protected=access.protected,
-            is_encrypted=access.at_rest,
-        )
-
     async def _save(self, client: BaseClient, location: Location, state: State, catalog: Catalog) -> State:
         """Save the catalog at the target.  The position of the source is taken last, so it covers all that the catalog
         says.
@@ -350,7 +361,8 @@ class MirrorRunner(Runner):
         before anything of it is written.  Returns the state as it is saved."""
         while True:
             wanted = [each.mirror.folder for each in page.buckets if self._is_wanted(each)]
-            self._gone.difference_update(wanted)
+            for folder in wanted:
+                self._gone.pop(folder, None)
             catalog = evolve(catalog, buckets=sorted({*catalog.buckets, *wanted}))
             if not is_saved or catalog.document() | {"size": 0} != state.settings | {"size": 0}:
                 state = await self._save(client, location, state, catalog)
@@ -399,7 +411,7 @@ class MirrorRunner(Runner):
         is_finished = False
         is_complete = False
         try:
-            for result in await runner.catch_up(client, location, catalog.former_owners):
+            for result in await runner.catch_up(client, location, catalog.former_owners, self._round_stamp):
                 self._counts.update(files=result.files, bytes=result.bytes, deleted=result.deleted)
                 is_finished = result.finished
                 is_complete = result.is_complete
@@ -417,7 +429,7 @@ class MirrorRunner(Runner):
         if runner.saved_stamp is not None and location.setup.key is not None:
             self._stamps[folder] = runner.saved_stamp
         if runner.is_gone:
-            self._gone.add(folder)
+            self._gone[folder] = runner.saved_stamp or 0
         self._resting.pop(folder, None)
         if not is_complete and len(self._resting) < MAX_RESTING:
             self._resting[folder] = runner
@@ -432,13 +444,21 @@ async def _buckets_with_work(client: BaseClient, whole: Mirror) -> AsyncIterator
         start = page.next
 
 
-async def _unfinished(client: BaseClient, whole: Mirror, catalog: Catalog, due: set[str]) -> set[str]:
-    """Those of the ``due`` buckets whose copies may still lack a change from before this round."""
-    named = set(catalog.buckets)
-    found = set()
+async def _needs_old_snapshots(client: BaseClient, whole: Mirror, location: Location) -> bool:
+    """Whether a mass loss had begun before the round that noticed it, so that only the snapshots of the target's
+    cluster have the state before it.
+    """
+    if not isinstance(location, FolderLocation):
+        return False
     async for bucket in _buckets_with_work(client, whole):
-        mirror = bucket.mirror
-        is_never_copied = bool(mirror.report.problem) and mirror.folder not in named  # it holds another backup
-        if mirror.folder in due and mirror.position < whole.round and not is_never_copied:
-            found.add(mirror.folder)
-    return found
+        if bucket.mirror.report.held_deletes:
+            state = await past.of_a_round(location.below(path_of(bucket.mirror.folder)).load())
+            if state and state.watch.alarm_at and state.watch.kept_from_ms < state.watch.ended_ms:
+                return True
+    return False
+
+
+def _copied_among(buckets: list[MirrorBucket], catalog: Catalog, gone: Collection[str] = ()) -> list[MirrorBucket]:
+    """Leave out the buckets that are never copied, because they hold another backup."""
+    named = set(catalog.buckets).difference(gone)
+    return [each for each in buckets if each.mirror.folder in named or not each.mirror.report.problem]

@@ -31,6 +31,11 @@ def saved_lock(info: FileInfo) -> Lock | None:
     return Lock(LockMode(mode), until_ms, bool(legal_hold))
 
 
+def lock_text(lock: Lock) -> str:
+    """The value of the property LOCK."""
+    return "" if lock == Lock() else f"{lock.mode:d} {lock.until_ms} {lock.legal_hold:d}"
+
+
 def may_have_lost_lock(info: FileInfo) -> bool:
     """Whether a restored file has no saved lock, and so many properties that one may not have fitted."""
     properties = properties_of(info)
@@ -42,9 +47,8 @@ def with_lock_property(info: FileInfo) -> FileInfo:
     """A copy of the file's info in which the property LOCK holds its object lock.  A LOCK that the file has itself is
     dropped: it is left from a restore, or a writer has made it up.
     """
-    lock = info.lock or Lock()
     properties = properties_of(info)
-    text = "" if lock == Lock() else f"{lock.mode:d} {lock.until_ms} {lock.legal_hold:d}"
+    text = lock_text(info.lock or Lock())
     if properties.get(LOCK) == text:
         return info
     with suppress(BadRequest):  # the properties are full, and the file matters more than its lock

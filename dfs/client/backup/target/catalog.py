@@ -17,6 +17,8 @@ from dfs.runtime.errors import CommandFailed
 OWN = ".dfs-"  # begins the names that are the mirror's own
 OUTSIDE = f"{OWN}outside/"
 
+_OPTIONAL: dict[str, Any] = {"stamps": {}, "moment": 0, "moment_ms": 0}  # these values are not stored
+
 
 def path_of(folder: str) -> str:
     """The path of a bucket's copy within the target.  A name that the mirror uses itself, or that no folder can have,
@@ -47,6 +49,8 @@ class Catalog:
     :ivar stamps: in an encrypted copy, the ``stamp`` with which each bucket's state was last saved.
     :ivar lagging: the buckets that lacked changes when the last round ended, each with the time up to which it had
         them all, or 0.  None if dfs 0.7.0 or older has saved the catalog.
+    :ivar moment: the stamp as of which the target has all buckets (see rounds/moments.py), or 0 if none is known.
+        ``moment_ms`` is its wall time.
     """
 
     buckets: list[str] = Factory(list)
@@ -62,13 +66,15 @@ class Catalog:
     target_run: int = 0
     stamps: dict[str, int] = Factory(dict)
     lagging: dict[str, int] | None = None
+    moment: int = 0
+    moment_ms: int = 0
 
     @property
     def sealed_users(self) -> bytes:
         return b64decode(self.users, validate=True)
 
     def document(self) -> dict[str, Any]:
-        return {name: value for name, value in asdict(self).items() if value or name != "stamps"}
+        return {name: value for name, value in asdict(self).items() if value or name not in _OPTIONAL}
 
     def time_of(self, folder: str, top: State) -> int:
         """A time before which every change of a bucket is in its copy, or 0.  The bucket's own state may have a later
@@ -92,7 +98,7 @@ class Catalog:
     def of(cls, state: State, where: str) -> Catalog:
         """Read the catalog in the state of a whole mirror.  Raises StateDamaged."""
         try:
-            document = {"stamps": {}, "lagging": None} | state.settings
+            document = _OPTIONAL | {"lagging": None} | state.settings
             found = cls(**{each.name: document[each.name] for each in fields(cls)})
             blanks = asdict(cls(lagging=None if found.lagging is None else {}))
             if any(type(getattr(found, name)) is not type(blank) for name, blank in blanks.items()):

@@ -27,10 +27,17 @@ def slot(path: str) -> int:
 
 
 async def take(listing: Listing) -> Census:
+    return (await take_with_bytes(listing))[0]
+
+
+async def take_with_bytes(listing: Listing) -> tuple[Census, int]:
     found = Census()
-    async for path, _ in listing:
-        found[slot(path)] += is_file(path)
-    return found
+    size = 0
+    async for path, entry in listing:
+        if is_file(path):
+            found[slot(path)] += 1
+            size += entry.size
+    return found, size
 
 
 def encode(census: Census) -> str:

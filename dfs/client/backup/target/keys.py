@@ -55,7 +55,7 @@ async def load_with[T](
             raise UsageError(f"{location.title} is encrypted, and such a copy is read only through S3", hint) from None
         mirror_key = key.mirror_key if key else known
         if mirror_key is None and client is not None:
-            mirror_key = await _key_in_cluster(client, encrypted.key_id)
+            mirror_key = await key_in_cluster(client, encrypted.key_id)
         if mirror_key is None:
             raise
         location = location.encrypted(mirror_key, encrypted.is_top)
@@ -93,7 +93,7 @@ def _check_top(location: BucketLocation) -> None:
         raise CommandFailed(message, "delete it at the target, or take an earlier copy with --at", 6)
 
 
-async def _key_in_cluster(client: BaseClient, key_id: str) -> MirrorKey | None:
+async def key_in_cluster(client: BaseClient, key_id: str) -> MirrorKey | None:
     """The key with this id, if a mirror of the cluster has it and the user may fetch it."""
     with suppress(PermissionDenied):
         for mirror in await client.mirrors.list():

@@ -14,7 +14,7 @@ from attrs import evolve, field, frozen
 from dfs.client.backup.options import Setup, check_can_encrypt, check_location, is_directory, prefix_of
 from dfs.client.backup.source.lost import Read
 from dfs.client.backup.target.descent import lineage_of
-from dfs.client.backup.target.state import FENCE, MAX_STATE, OWN_FILES, STATE, State, decode, decrypt, encrypt
+from dfs.client.backup.target.state import FENCE, MAX_STATE, OWN_FILES, STATE, State, decode, decrypt
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadName, DFSError, FileExists, FileNotFound, Unavailable
 from dfs.client.folders import under
@@ -31,6 +31,7 @@ from dfs.protocol.security.mirror_keys import SEED_LENGTH, MirrorKey
 from dfs.protocol.values import Properties
 from dfs.raft.survivor import epoch_of
 lazy from dfs.client.backup.disk.service import DirectoryService, open_directory
+lazy from dfs.client.backup.target.age_writer import ToEncryptedMirror, encrypt_state
 lazy from dfs.client.sync.bucket import GATEWAY_ID, Bucket
 lazy from dfs.client.sync.decryption import plain_entry
 lazy from dfs.client.sync.layout import Known, Layout
@@ -282,9 +283,8 @@ class BucketLocation:
             return state.encode()
         runtime = self.setup.runtime
         place = self.encryption.place_of(self.bucket.prefix + STATE)
-        data: bytes = await runtime.threads.run(
-            encrypt, state, self.encryption.key, place, runtime.entropy(SEED_LENGTH)
-        )
+        seed = runtime.entropy(SEED_LENGTH)
+        data: bytes = await runtime.threads.run(encrypt_state, state, self.encryption.key, place, seed)
         return data
 
     async def fenced(self, state: State) -> BucketLocation:
@@ -313,7 +313,7 @@ class BucketLocation:
     def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> FlatRoute:
         use = self.setup
         budget = use.route_budget()
-        return ToMirror(
+        return (ToEncryptedMirror if self.encryption else ToMirror)(
             client,
             use.transfer,
             use.runtime,

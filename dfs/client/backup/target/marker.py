@@ -62,3 +62,12 @@ async def restore_marker(client: BaseClient, folder: str, saved: dict[str, Any])
     if essence(properties_of(present)) == plain != essence(properties):
         with suppress(PreconditionFailed):  # somebody has just changed it
             await client.set_properties(folder, properties, former=properties_of(present))
+
+
+async def reset_folder_time(client: BaseClient, folder: str) -> None:
+    """Let a folder show the time of its marker again, in place of when its last file came.  Raises DFSError."""
+    with suppress(FileNotFound, PreconditionFailed):  # somebody has just changed it
+        marker = await client.stat(folder)
+        await client.set_properties(
+            folder, properties_of(marker), if_version=marker.file_id, former=properties_of(marker)
+        )

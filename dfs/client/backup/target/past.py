@@ -8,19 +8,22 @@ The mirror only tells a cluster when a round is finished.
 A time is looked up by the target's clock.  The source's may be wrong, or in the hands of whoever damaged the files.
 """
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 
 from attrs import evolve, frozen
 
 from dfs.client.backup.target.locations import BucketLocation, FolderLocation, Location, directory_of
 from dfs.client.backup.target.state import OWN_FILES, STATE, State, StateDamaged
-from dfs.client.errors import BadTime, HistoryGone
+from dfs.client.base import BaseClient
+from dfs.client.errors import BadTime, HistoryGone, PermissionDenied
 from dfs.client.past.times import parse_time, show_time
 from dfs.client.sync.objects import is_repaired
 from dfs.health.words import count
 from dfs.protocol.messages import HistorySettings, Moment, Schedule
 from dfs.protocol.messages.folders import top_folder
+lazy from dfs.client.sync.bucket import Refused
 
 HOUR_MS = 3_600_000
 TIMES = "`dfs mirror times` lists the times that it keeps"
@@ -42,6 +45,15 @@ class Past:
 
     is_kept: bool | None
     period: float | None = None
+
+
+@frozen
+class Earlier:
+    """The copy of a finished round.  Unless it ``is_exact``, the target may have forgotten one that was asked for."""
+
+    location: Location
+    state: State
+    is_exact: bool = True
 
 
 async def _history(location: FolderLocation) -> HistorySettings:
@@ -80,6 +92,15 @@ async def keep(location: Location, is_finished: bool) -> Past:
     if periods and is_finished:
         await location.client.mirrors.finish_round(location.prefix)
     return Past(bool(history.schedules or history.window_ms), min(periods, default=None))
+
+
+async def keep_from(location: Location, time_ms: int | None) -> None:
+    """Have a disk keep all that this copy has had since a time, however old it gets.  None ends that.
+
+    A cluster thins its snapshots out only after a finished round.  A service's rules are not the mirror's to change.
+    """
+    if isinstance(location, BucketLocation) and (directory := directory_of(location)):
+        await directory.call("pin_past", Prefix=location.bucket.prefix, TimeMs=time_ms)
 
 
 async def end(location: FolderLocation) -> None:
@@ -158,6 +179,51 @@ async def _folder_as_of(location: FolderLocation, when: str) -> tuple[Location, 
         return then, state
     message = f"{location.title} keeps no copy from {show_time(wanted.wall_ms)} or before"
     raise HistoryGone(message, TIMES)
+
+
+async def newest_earlier(location: Location, since: State, is_wanted: Callable[[State], bool]) -> Earlier | None:
+    """Find the newest of the wanted copies that the target had by the time of a state, if it keeps one."""
+    if isinstance(location, FolderLocation):
+        return await _newest_earlier_in_folder(location, since, is_wanted)
+    with suppress(Refused, PermissionDenied):  # it lists no versions
+        async for saved in location.bucket.versions(STATE):
+            saved_ms = saved.modified_ns // 10**6
+            state = await of_a_round(location.load(saved.version)) if saved_ms <= since.saved_ms else None
+            if state and not state.ended_ms and is_wanted(state):
+                return Earlier(evolve(location, bucket=evolve(location.bucket, until_ms=saved_ms)), state)
+    return None
+
+
+async def _newest_earlier_in_folder(
+    location: FolderLocation, since: State, is_wanted: Callable[[State], bool]
+) -> Earlier | None:
+    """Look at the former state files, and then at the snapshots."""
+    folder = top_folder(location.prefix)
+    present = evolve(location, client=BaseClient(evolve(location.client._context, when=None)))
+    history = present.client.history
+    formers = [each async for each in history.former(location.prefix + STATE)]
+    candidates = [(each.until - 1, _exact_time(each.info.last_change_ms)) for each in reversed(formers)]
+    candidates += [(each.stamp, each.label) for each in reversed(await history.snapshots(folder))]
+
+    for stamp, when in candidates:
+        then = evolve(location, client=present.client.at(Moment(folder, stamp, 0, False, 0)))
+        state = await of_a_round(then.load())
+        if state and not state.ended_ms and state.saved_ms <= since.saved_ms and is_wanted(state):
+            with suppress(HistoryGone):
+                copy, found = await _folder_as_of(present, when)
+                return Earlier(copy, found, found.position == state.position and await _is_exact(present, stamp))
+    return None
+
+
+async def _is_exact(location: FolderLocation, stamp: int) -> bool:
+    """Whether the history has every change since a stamp."""
+    now = await location.client.history.moment(top_folder(location.prefix), partial=True)
+    state = await location.client.at(evolve(now, stamp=stamp, is_exact=False)).stat(location.prefix + STATE)
+    return state.last_change_ms >= now.exact_from_ms
+
+
+def _exact_time(time_ms: int) -> str:
+    return datetime.fromtimestamp((time_ms + 1) / 1000, UTC).isoformat()
 
 
 async def of_a_round(loading: Awaitable[State | None]) -> State | None:

@@ -5,7 +5,7 @@ whether its own disk is there and may be unplugged.  dfs.client.backup.disk stor
 """
 
 import posixpath
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 
 from attrs import evolve
@@ -17,7 +17,7 @@ from dfs.client.backup.options import POLL_INTERVAL, Setup, is_directory
 from dfs.client.backup.target.catalog import owner_of
 from dfs.client.backup.target.descent import check_descent
 from dfs.client.backup.target.locations import Location, directory_of, directory_service, open_location
-from dfs.client.backup.target.state import OtherKey, StateEncrypted
+from dfs.client.backup.target.state import IsRepository, OtherKey, State, StateEncrypted
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest, DFSError, PermissionDenied
 from dfs.disk.errors import DiskError, NotFound
@@ -26,6 +26,9 @@ from dfs.protocol.messages import DiskInfo, Mirror, MirrorTarget, RemovableState
 from dfs.runtime.concurrency import pause
 from dfs.runtime.disk_names import DISK_FILE
 from dfs.runtime.errors import CommandFailed
+
+type LoadState = Callable[[Location], Awaitable[State | None]]
+"""Reads whose backup lies at a target, if it has the mirror's format."""
 
 
 class OtherDisk(Unplugged):
@@ -134,7 +137,7 @@ async def check_turn(location: Location, client: BaseClient, name: str) -> None:
         raise _other_disk(mark, f"{target.address} has the disk of the mirror {holder}", name)
 
 
-async def _check_disk(location: Location, client: BaseClient, mirror: Mirror, mark: Mark) -> None:
+async def _check_disk(location: Location, client: BaseClient, mirror: Mirror, mark: Mark, load: LoadState) -> None:
     """Raises DiskAway unless the disk at a stored folder is the one that was prepared, or has this mirror's copy.
 
     A folder that was prepared before its disk was mounted leaves a copy in the mount point.  That one gets no turn.
@@ -154,8 +157,8 @@ async def _check_disk(location: Location, client: BaseClient, mirror: Mirror, ma
     if (await service.run(drives.mount_of, path)).point == "/":
         raise in_mount_point
     state = None
-    with suppress(OtherKey, StateEncrypted):
-        state = await location.load()
+    with suppress(OtherKey, StateEncrypted, IsRepository):
+        state = await load(location)
     cluster = (await client.status()).cluster_id.hex()
     if state is None or (state.cluster, state.name) != (cluster, mirror.name):
         raise _other_disk(mark, f"{path} is on a disk that does not have this backup", mirror.name)
@@ -186,7 +189,9 @@ async def _open_disk(setup: Setup, target: str, mark: Mark | None, writes: bool)
 
 
 @asynccontextmanager
-async def open_target(setup: Setup, client: BaseClient, mirror: Mirror, target: str) -> AsyncIterator[Location]:
+async def open_target(
+    setup: Setup, client: BaseClient, mirror: Mirror, target: str, load: LoadState
+) -> AsyncIterator[Location]:
     """Open a mirror's target for writing.  A disk is only read until it is known to be the mirror's.  Raises DiskAway
     if it is not.
     """
@@ -196,7 +201,7 @@ async def open_target(setup: Setup, client: BaseClient, mirror: Mirror, target: 
             mark = await service.present_mark()
         if setup.stored is not None:
             async with _open_disk(setup, target, mark, writes=False) as location:
-                await _check_disk(location, client, mirror, mark)
+                await _check_disk(location, client, mirror, mark, load)
     async with _open_disk(setup, target, mark, writes=True) as location:
         yield location
 

@@ -7,26 +7,31 @@ that has begun is never stopped for this: the leader raises an alarm instead (me
 from dfs.client.backup.options import MirrorOptions
 from dfs.client.backup.stored_targets import cannot_encrypt, lacks_history
 from dfs.client.backup.target import past
+from dfs.client.backup.target.bucket_history import history_of
 from dfs.client.backup.target.locations import FolderLocation, Location
 from dfs.client.base import BaseClient
-from dfs.client.errors import BadRequest, FileNotFound, PermissionDenied
-from dfs.client.sync.bucket import UNSUPPORTED, Bucket, Refused
+from dfs.client.errors import BadRequest
+from dfs.health.words import shell_word
+from dfs.protocol.messages import MirrorTarget
 from dfs.protocol.reported_target import is_outside_dfs
 from dfs.runtime.errors import UsageError
 
-HISTORY_DAYS = 30
-HISTORY_RULE = {
-    "ID": "dfs-backup-history",
-    "Status": "Enabled",
-    "Filter": {"Prefix": ""},
-    "NoncurrentVersionExpiration": {"NoncurrentDays": HISTORY_DAYS},
-    "Expiration": {"ExpiredObjectDeleteMarker": True},
-}
 
+async def check_encryption(client: BaseClient, options: MirrorOptions, stored: MirrorTarget | None) -> None:
+    """Record what the options accept.  Refuse a first run that would write readable files, and any run that would write
+    another format than the mirror has.  Raises UsageError.
 
-async def check_encryption(client: BaseClient, options: MirrorOptions, is_stored: bool) -> None:
-    """Record what the options accept, and refuse a first run that would write readable files.  Raises UsageError."""
-    found = await client.mirrors.find(options.name)
+    :param stored: the target in use, unless its address was typed.
+    """
+    name = options.name
+    found = await client.mirrors.find(name)
+    is_stored = stored is not None
+    if found.details.is_repository and not is_stored:
+        hint = f"leave the target out. To store another one, run `dfs mirror change {shell_word(name)} --to TARGET`"
+        raise UsageError(f"the backup {name} is written only to its stored target", hint)
+    if stored is not None and stored.is_repository != found.details.is_repository:
+        raise UsageError(f"the mirror {name} was added anew, in another format", "run this command again")
+
     if not (options.encrypt and options.history):
         try:
             await client.mirrors.accept(options.name, plain=not options.encrypt, no_history=not options.history)
@@ -51,39 +56,8 @@ async def check_history(client: BaseClient, options: MirrorOptions, location: Lo
         if not await past.will_be_kept(location):
             hint = "have an admin there type `dfs snapshot schedule --after-rounds`, or add --no-history"
             raise UsageError(lacks_history(location.title).message, hint)
-    elif await location.bucket.has_versions() is False and not await give_history(location.bucket):
-        refusal = lacks_history(location.title)
-        raise UsageError(refusal.message, refusal.hint)
-
-
-async def give_history(bucket: Bucket) -> bool:
-    """Turn on versioning, with a rule that ends old versions.  Returns whether the bucket has it now.
-
-    Both settings cover the whole bucket.  So they are made only in a new one that nobody else uses, where the rule
-    cannot delete anything but the mirror's own versions.
-    """
-    call = bucket.service.call
-    try:
-        if not await _is_unused(bucket):
-            return False
-        # The rule comes first, because versions without one would be billed for ever.
-        rules = {"Rules": [HISTORY_RULE]}
-        await call("put_bucket_lifecycle_configuration", Bucket=bucket.name, LifecycleConfiguration=rules)
-        await call("put_bucket_versioning", Bucket=bucket.name, VersioningConfiguration={"Status": "Enabled"})
-    except (PermissionDenied, Refused, *UNSUPPORTED):
-        return False
-    return bool(await bucket.has_versions())
-
-
-async def _is_unused(bucket: Bucket) -> bool:
-    """Whether this is a whole bucket that is empty, has never had versions, and has no rule but ours."""
-    call = bucket.service.call
-    if bucket.prefix or (await call("get_bucket_versioning", Bucket=bucket.name)).get("Status"):
-        return False
-    if (await call("list_objects_v2", Bucket=bucket.name, MaxKeys=1)).get("Contents"):
-        return False
-    try:
-        rules = (await call("get_bucket_lifecycle_configuration", Bucket=bucket.name)).get("Rules", ())
-    except FileNotFound:
-        return True
-    return all(each.get("ID") == HISTORY_RULE["ID"] for each in rules)
+    elif (has_versions := await location.bucket.has_versions()) is False:
+        history = await history_of(location.bucket, has_versions, may_change=True)
+        if not history.is_kept:
+            refusal = lacks_history(location.title, history.words)
+            raise UsageError(refusal.message, refusal.hint)

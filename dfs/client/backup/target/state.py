@@ -5,14 +5,15 @@ The state of an encrypted mirror is a file of age, inside a JSON document of a f
 """
 
 import json
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from typing import Any
 
 from attrs import Factory, asdict, fields, frozen
 
+from dfs.client.backup import mass_loss
 from dfs.client.backup.target.marker import properties_in
 from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
-from dfs.protocol.messages.mirrors import ALL_BUCKETS, MIRROR_STATE
+from dfs.protocol.messages.mirrors import MIRROR_STATE
 from dfs.protocol.security.age import Inauthentic
 from dfs.protocol.security.mirror_keys import MirrorKey
 from dfs.runtime.errors import CommandFailed
@@ -26,12 +27,13 @@ FENCE = ".dfs-mirror.fence"
 OWN_FILES = (STATE, FENCE)
 FORMAT = 1
 ENCRYPTED_FORMAT = 2
+REPOSITORY_FORMAT = 3  # the file is no state, but the label of a repository
 MAX_STATE = 64 << 20  # bytes; a longer file counts as damaged, and is not read
 DELETE = -1  # in place of a size in ``owed``
 
 _ADDED = {
     "census": "", "census_at": 0, "missing": -1, "own_epoch": -1, "source": "", "ended_ms": 0, "marker": {},
-    "is_inherited": False,
+    "is_inherited": False, "watch": {},
 }  # fmt: skip
 """The fields that older versions did not write."""
 
@@ -49,10 +51,18 @@ class StateEncrypted(CommandFailed):
     """
 
     def __init__(self, where: str, key_id: str, is_top: bool) -> None:
-        hint = "restore it with `dfs mirror restore --backup-key FILE`. Only a mirror with the same key can write there"
+        hint = "add `--backup-key FILE` to `dfs mirror restore` or `times`. Only a mirror with that key can write there"
         super().__init__(f"{where} holds an encrypted backup", hint, 7)
         self.key_id = key_id
         self.is_top = is_top
+
+
+class IsRepository(CommandFailed):
+    """The target holds a repository, and no mirror's copy."""
+
+    def __init__(self, where: str) -> None:
+        hint = "choose an empty target. To go on with that backup, use `dfs mirror add NAME --all` with its backup key"
+        super().__init__(f"{where} holds an encrypted backup", hint, 7)
 
 
 class OtherKey(CommandFailed):
@@ -82,6 +92,27 @@ def plain_folder(where: str) -> OtherKey:
 def wrong_key(where: str) -> OtherKey:
     hint = "give the key that you saved for this backup. To back up with another key, choose a new target"
     return OtherKey(f"the backup in {where} is encrypted with another backup key", hint, 7)
+
+
+@frozen
+class Watch:
+    """What the alarm against a mass loss knows of a folder (see rounds/losses.py).
+
+    :ivar stamp: the snapshot of the last finished round, or 0.  It had ``files`` files with ``bytes`` bytes at the wall
+        time ``time_ms``, and its round ended at ``ended_ms``.
+    :ivar windows: those of mass_loss.py, whose marks are such ends of rounds.
+    :ivar alarm_at: the snapshot of the last round if that raised the alarm, or 0.  The target must then keep all that
+        it has had since ``kept_from_ms``.
+    """
+
+    stamp: int = 0
+    time_ms: int = 0
+    ended_ms: int = 0
+    files: int = 0
+    bytes: int = 0
+    windows: str = ""
+    alarm_at: int = 0
+    kept_from_ms: int = 0
 
 
 @frozen
@@ -135,6 +166,7 @@ class State:
     marker: dict[str, Any] = Factory(dict)
     is_inherited: bool = False
     mass_delete_at: int = 0
+    watch: Watch = Watch()
     saved_ms: int = 0
     version: str = ""
 
@@ -180,9 +212,10 @@ def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> Sta
         if found["format"] == ENCRYPTED_FORMAT:
             raise StateEncrypted(where, str(found["key"]), bool(found["is_top"]))
         found.setdefault("mass_delete_at", max(found["first"], found["position"]) if found["is_holding"] else 0)
+        found["watch"] = _watch_in(found["watch"])
         state = State(**{each.name: found[each.name] for each in fields(State)})
         blank = State("", "", "", 0, 0)
-        if any(type(value) is not type(getattr(blank, name)) for name, value in asdict(state).items()):
+        if any(type(value) is not type(getattr(blank, name)) for name, value in asdict(state, recurse=False).items()):
             raise TypeError("a field has another type")
         if not all(map(str.isdecimal, state.census.split())):
             raise ValueError("the census is not made of numbers")
@@ -195,16 +228,20 @@ def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> Sta
     return state
 
 
+def _watch_in(document: dict[str, Any]) -> Watch:
+    """Raises ValueError, TypeError."""
+    watch = Watch(**document)
+    if any(type(value) is not type(getattr(Watch(), name)) for name, value in asdict(watch).items()):
+        raise TypeError("a field of the watch has another type")
+    mass_loss.decode(watch.windows)
+    return watch
+
+
 def _check_known(document: dict[str, Any], where: str) -> None:
+    if document["format"] == REPOSITORY_FORMAT:
+        raise IsRepository(where)
     if document["format"] > ENCRYPTED_FORMAT:
         raise CommandFailed(f"{where}{STATE} was written by a newer dfs", "upgrade dfs on this machine")
-
-
-def encrypt(state: State, key: MirrorKey, place: str, seed: bytes) -> bytes:
-    """The state file of an encrypted mirror, for this place of its copy."""
-    sealed = b64encode(key.encrypt_state(place, state.encode(), seed)).decode()
-    document = {"format": ENCRYPTED_FORMAT, "key": key.id, "is_top": state.folder == ALL_BUCKETS, "age": sealed}
-    return json.dumps(document, indent=1).encode()
 
 
 def decrypt(data: bytes, key: MirrorKey, place: str, where: str) -> bytes:

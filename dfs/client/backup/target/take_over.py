@@ -6,18 +6,19 @@ target may be newer, the mirror waits for an admin, as it does when its source w
 """
 
 import hashlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import suppress
 
 from dfs.client.backup.target.catalog import Catalog, path_of, title_of
 from dfs.client.backup.target.locations import Location
-from dfs.client.backup.target.state import State
+from dfs.client.backup.target.state import IsRepository, State
 from dfs.client.base import BaseClient
 from dfs.client.errors import PermissionDenied
 from dfs.client.past.times import show_time
 from dfs.client.sync.compare import stored_listing
 from dfs.protocol.messages import ALL_BUCKETS, Mirror, MirrorStep
 from dfs.protocol.messages.mirrors import waiting
+from dfs.runtime.concurrency import next_or
 from dfs.runtime.errors import CommandFailed
 
 NOTE = "as of "  # and the id of the former cluster, and a hash of a bucket's name
@@ -44,25 +45,56 @@ async def check_not_newer(client: BaseClient, cluster: str, mirror: Mirror, loca
 
     :param cluster: the id of the source.
     """
+    await _check_no_repository(location)
+    if not mirror.is_confirmed_anew:
+        copies = [each async for each in _copies(mirror, location)]
+        await check_copies_not_newer(client, cluster, mirror, location.title, copies)
+
+
+async def _check_no_repository(location: Location) -> None:
+    """Raises IsRepository if a mirror would take a repository over, whose files it would hold for leftovers."""
+    stored = location.setup.stored
+    try:
+        if not (stored and stored.is_repository):
+            await location.load()
+    except IsRepository:
+        raise
+    except CommandFailed:  # a take-over replaces a state that is damaged, or has another key
+        return
+
+
+async def check_copies_not_newer(
+    client: BaseClient,
+    cluster: str,
+    mirror: Mirror,
+    title: str,
+    copies: Iterable[tuple[str, State]],
+    needed: Collection[str] = (),
+) -> None:
+    """The same for the target ``title``, which has copies of these folders with these states.
+
+    :param needed: the folders that count even if the source has no file in them.  A mirror holds such deletes back, but
+        the next snapshot of a repository would lack those files.
+    """
     if mirror.is_confirmed_anew:
         return
     notes: dict[str, str] = {}
     with suppress(PermissionDenied):
         notes = await client.users.import_notes(NOTE)
 
-    async for folder, state in _copies(mirror, location):
+    for folder, state in copies:
         if state.cluster == cluster or state.is_promoted:  # no restore lies between the source and such a copy
             continue
         restored_ms = int(notes.get(_subject(state, folder), 0))
-        if _newest_ms(state) > restored_ms and await _has_files(client, folder):
+        if _newest_ms(state) > restored_ms and (folder in needed or await _has_files(client, folder)):
             ours = f"was restored as of {show_time(restored_ms)}" if restored_ms else "has no complete restore of it"
-            theirs = f"{location.title} has {title_of(folder)} as of {show_time(_newest_ms(state))}"
+            theirs = f"{title} has {title_of(folder)} as of {show_time(_newest_ms(state))}"
             await client.mirrors.move(mirror, 0, MirrorStep.WAIT)
             raise CommandFailed(f"{theirs}, and this cluster {ours}, so the take-over waits", waiting(mirror.name).hint)
 
 
 async def _has_files(client: BaseClient, folder: str) -> bool:
-    return await anext(stored_listing(client, folder), None) is not None
+    return await next_or(stored_listing(client, folder), None) is not None
 
 
 async def _copies(mirror: Mirror, location: Location) -> AsyncIterator[tuple[str, State]]:

@@ -3,6 +3,7 @@
 import json
 
 from dfs.cli.errors import CommandFailed
+from dfs.client.backup.rounds.whole import MirrorRunner
 from dfs.client.backup.target.state import STATE
 from dfs.client.backup.test.test_whole import WholeCase
 from dfs.client.errors import QuotaExceeded
@@ -77,11 +78,74 @@ class TimeTests(DatingCase):
         self.put("new")
         self.round()
         state = self.top_state()
-        del state["settings"]["lagging"]
+        for name in "lagging", "moment", "moment_ms":
+            del state["settings"][name]
         self.write_at_target(STATE, json.dumps(state).encode())
         result = self.restore()
         self.assertLess(result["time_ms"], quiet_ms)
         self.assertEqual(list(result["lagging"]), ["b/"])
+
+
+class MomentTests(DatingCase):
+    """A file moves to a bucket whose copy lags.  The target is a second cluster, so nothing is encrypted."""
+
+    KEEP_DELETED = 3600.0
+
+    def move_and_lag(self, target):
+        async def refuse(route, path):
+            if path == "moved":
+                raise QuotaExceeded("no room")
+
+        self.moved_ms = self.now_ms()
+        self.before = self.files(self.fs)
+        self.do(self.fs.rename("a/old", target))
+        self.put("new")
+        self.before_copy(refuse)
+        self.round(1)
+        self.world.run(2)
+
+    def assert_comes_back(self):
+        tested = self.trial(1)
+        restored = self.restore(1)
+        self.assertEqual((restored["time_ms"], tested["files"]), (tested["time_ms"], 5))
+        self.assertEqual(self.files(self.new), self.before | {"a/new": b"new"})
+
+        self.do(self.new.delete("a/new"))
+        self.do(self.new.delete("a/old"))
+        self.assertLess(self.restore(0, "--at now")["time_ms"], self.moved_ms)
+        self.assertEqual(self.files(self.new), self.before)
+
+    def test_other_bucket(self):
+        """The file comes back in its former bucket, and a test, a restore and --at agree on the time."""
+        self.move_and_lag("b/moved")
+        self.assert_comes_back()
+
+    def test_new_bucket(self):
+        """That holds for a bucket that has no copy yet too."""
+        self.move_and_lag("c/moved")
+        self.assert_comes_back()
+
+    def test_former_catalog(self):
+        """That holds for a backup of 0.8.0 too, whose catalog names no moment."""
+        self.move_and_lag("b/moved")
+        state = self.top_state()
+        del state["settings"]["moment"], state["settings"]["moment_ms"]
+        self.write_at_target(STATE, json.dumps(state).encode())
+        self.assert_comes_back()
+
+    def test_move_as_the_round_begins(self):
+        """A move to a quiet bucket does not reach the copy of the busy one before its own round."""
+        copy_buckets = MirrorRunner._copy_buckets
+
+        async def move_first(*given, **named):
+            await self.fs.rename("a/old", "b/moved")
+            return await copy_buckets(*given, **named)
+
+        self.put("new")
+        self.patch(MirrorRunner, "_copy_buckets", move_first)
+        self.round()
+        self.restore()
+        self.assertLessEqual({"a/old", "a/new"}, set(self.files(self.new)))
 
 
 class TakeOverTests(DatingCase):

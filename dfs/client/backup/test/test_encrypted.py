@@ -1,4 +1,4 @@
-"""An encrypted mirror between a simulated cluster and the stand-in for S3 services."""
+"""An encrypted mirror, as dfs 0.8.0 has stored it, between a simulated cluster and the stand-in for S3 services."""
 
 import json
 from pathlib import Path
@@ -9,8 +9,10 @@ from attrs import evolve
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import clusters
 from dfs.client.backup.mirrors import Target
-from dfs.client.backup.stored_targets import OLDER_KEY
+from dfs.client.backup.target import age_writer
 from dfs.client.backup.target.state import STATE, State
+from dfs.client.backup.target_words import OLDER_KEY
+from dfs.client.backup.test.released import set_up_as_released
 from dfs.client.backup.test.test_lost import lose_files
 from dfs.client.errors import BadRequest
 from dfs.client.past.times import show_time
@@ -29,7 +31,7 @@ def encrypt(case):
     """Replace the mirror m with an encrypted one of all buckets.  Returns the file with its key."""
     case.do(case.fs.mirrors.remove("m"))
     target = Target(TARGET, case.service.url, "key", "secret")
-    return key_file(case, case.do(case.fs.mirrors.set_up("m", target, history=False)).key)
+    return key_file(case, set_up_as_released(case, "m", target, history=False).key)
 
 
 def key_file(case, line):
@@ -316,7 +318,7 @@ class LongFileTests(LineCase):
     def test_little_plaintext_held(self):
         """A part is encrypted in steps, so that its plaintext is not held beside it."""
         self.patch(sender, "PART_SIZE", 4 * PART)
-        self.patch(sender, "READ_LENGTH", PART)
+        self.patch(age_writer, "READ_LENGTH", PART)
         lengths = []
         read_range = RemoteFile.read_range
 

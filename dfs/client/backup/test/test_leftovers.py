@@ -141,6 +141,13 @@ class AllBucketsTests(WholeCase):
         self.round()
         self.assertIn("has 1 bucket that the source lacks", self.said())
 
+        self.restore()
+        self.assertRegex(self.said(), "all files of b/ are from an earlier mirror")
+        self.assertRegex(self.said(), "a/ has 1 file that the source no longer had")
+        self.clusters[None] = self.target
+        for name in self.files(self.new):
+            self.do(self.new.delete(name))
+
         self.mirror(PRUNE_ALL, 1)
         self.assertEqual(set(self.files(self.far, "backup/")), {"a/kept", "a/old", "b/x"})
         self.assertRaises(FileNotFound, self.mirror, f"{PRUNE_ALL} --bucket c")

@@ -1,8 +1,11 @@
 """The test of a target before it is stored."""
 
+from twisted.trial.unittest import SynchronousTestCase
+
 from dfs.client.backup.mirrors import Target
 from dfs.client.backup.probe import ABANDONED_AFTER, PROBE_PREFIX
-from dfs.client.errors import PermissionDenied
+from dfs.client.backup.target.bucket_history import check_spares_files, length_in_words
+from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.sync.test.services import AMAZON, B2, error
 from dfs.client.sync.test.test_services import ServiceCase
 
@@ -17,6 +20,15 @@ class ProbeTests(ServiceCase):
         self.probe()
         self.probe()
         self.assertEqual((self.service.hasty, self.service.objects()), ([], {}))
+
+    def test_order(self):
+        """A service that lists in another order is refused for a mirror."""
+        self.serve(AMAZON)
+        in_order = self.service._list
+        self.patch(self.service, "_list", lambda objects, query: in_order(objects[1:2] + objects[:1], query))
+        target = Target("s3://backup/p", self.service.url, "key", "secret")
+        refusal = self.assertRaises(BadRequest, self.do, self.fs.mirrors.set_up("n", target, folder="a", encrypt=False))
+        self.assertEqual(("order" in refusal.message, self.service.objects()), (True, {}))
 
     def test_abandoned(self):
         """The object of a test that was cut short is deleted by a later one, once no test can still be reading it."""
@@ -37,3 +49,23 @@ class ProbeTests(ServiceCase):
         self.world.run(ABANDONED_AFTER + 2)
         self.probe()
         self.assertEqual(set(self.service.objects()), files)
+
+
+class RuleTests(SynchronousTestCase):
+    def rule(self, days, **more):
+        return {"Status": "Enabled", "NoncurrentVersionExpiration": {"NoncurrentDays": days}} | more
+
+    def test_length(self):
+        """The shortest of the rules that cover the backup counts."""
+        others = [
+            self.rule(1, Status="Disabled"),
+            self.rule(1, Filter={"Prefix": "logs/"}),
+            self.rule(1, Filter={"And": {"Prefix": "p/", "Tags": [{"Key": "a", "Value": "b"}]}}),
+        ]
+        self.assertIn("for ever", length_in_words(others, "p/"))
+        self.assertIn("7 days", length_in_words([*others, self.rule(90), self.rule(7, Prefix="p")], "p/"))
+
+    def test_expiry_of_files(self):
+        """A rule that would delete unchanged files is refused."""
+        check_spares_files([self.rule(1, Expiration={"ExpiredObjectDeleteMarker": True})], "p/")
+        self.assertRaises(BadRequest, check_spares_files, [self.rule(1, Expiration={"Days": 365})], "p/")

@@ -1,21 +1,18 @@
 """A backup is encrypted and has a history, unless the owner accepts less.  One key serves all backups."""
 
 import io
-import os
-import shutil
-import subprocess
 import sys
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
-from twisted.trial.unittest import SkipTest
-
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import clusters, key_file, records
 from dfs.client.backup.mirrors import Target
+from dfs.client.backup.repository.test.helpers import restic, write_out
 from dfs.client.backup.target import removable
-from dfs.client.backup.target.safeguards import HISTORY_RULE
+from dfs.client.backup.target.bucket_history import RULE_ID
+from dfs.client.backup.target_words import CAN_BE_ERASED
 from dfs.client.backup.test.test_removable import UsbCase
 from dfs.client.errors import BadRequest
 from dfs.client.sync.test.services import AMAZON, R2, Answer, Stored, document, elements, error
@@ -46,18 +43,18 @@ class SafeguardCase(ServiceCase):
 
 class EncryptionTests(SafeguardCase):
     def test_by_default(self):
-        """The files are encrypted without a flag.  The key's file says how to restore, and `age` reads it."""
+        """The files and their names are encrypted without a flag.  The key's file says how to restore."""
         self.add()
         self.assertNotIn("AGE-SECRET-KEY", self.out.getvalue() + self.errors.getvalue())  # this is no terminal
         self.mirror("run cloud --once")
         self.assertEqual(self.alarm(), "")
-        stored = self.service.objects()["a/kept"].body
-        self.assertNotIn(b"kept", stored)
+        self.assertNotIn("kept", ascii([(each.key, each.headers, each.body) for each in self.service.seen]))
         self.assertIn("dfs mirror restore s3://backup --all --backup-key", self.key.read_text())
-        if not (age := shutil.which("age", path=os.defpath)):
-            raise SkipTest("age is not installed")
-        opened = subprocess.run([age, "--decrypt", "--identity", self.key], input=stored, capture_output=True)
-        self.assertEqual(opened.stdout, b"kept")
+
+        self.assertIn(f"restic --repo s3:{self.service.url}/backup --no-lock dump latest /", self.key.read_text())
+        folder = write_out({key: each.body for key, each in self.service.objects().items()}, self.mktemp())
+        password = self.key.read_text().splitlines()[-1]
+        self.assertEqual(restic(folder, "--no-lock", "dump", "latest", "/a/kept", password=password), b"kept")
 
     def test_what_cannot_be_encrypted(self):
         """One bucket, a target that is not stored, and a new place for a plain mirror each need --no-encrypt."""
@@ -125,13 +122,22 @@ class KeyTests(SafeguardCase):
 
 
 class HistoryTests(SafeguardCase):
-    def unversioned(self, status="", rule=""):
+    """A plain copy has no history but the bucket's versions.  A repository has its snapshots."""
+
+    def add_plain(self, words="cloud --all", to="s3://backup"):
+        return self.add(f"{words} --no-encrypt", to)
+
+    def unversioned(self, status="", rule="", refused=""):
         """Have the bucket answer as one without versioning does.  Returns what is set there, in order."""
         bucket = SimpleNamespace(status=status, set=[])
 
         def answer(request, usual):
             setting = next((each for each in ("versioning", "lifecycle") if each in request.query), "")
             if setting and request.method == "PUT":
+                if "content-md5" not in request.headers or "x-amz-checksum-crc32" in request.headers:
+                    return error(400, "MissingContentMD5")
+                if refused and refused.encode() in request.body:
+                    return error(400, "MalformedXML")
                 bucket.set.append(setting)
                 bucket.status = "Enabled" if setting == "versioning" else bucket.status
                 return Answer(200, {"content-length": "0"})
@@ -146,25 +152,51 @@ class HistoryTests(SafeguardCase):
 
     def test_new_bucket(self):
         """A new bucket gets a rule and then versioning, also after a try that got only as far as the rule."""
-        changed = self.unversioned(rule=HISTORY_RULE["ID"])
+        changed = self.unversioned(rule=RULE_ID)
         self.assertTrue(self.add()["keeps_past"])
         self.assertEqual(changed, ["lifecycle", "versioning"])
+
+    def test_versions_from_the_start(self):
+        """An empty bucket gets as much of the rule as it takes.  One that has another's old versions gets none."""
+        changed = self.unversioned("Enabled", refused="AbortIncomplete")
+        self.assertIn("end after 30 days", str(self.do(self.set_up("first"))))
+        self.service.buckets["backup"]["theirs"] = [Stored("theirs", b"1", version="1"), Stored("theirs", None)]
+        self.assertIn("for ever", str(self.do(self.set_up("second"))))
+        self.assertEqual(changed, ["lifecycle"])
+
+    def set_up(self, name):
+        return self.fs.mirrors.set_up(
+            name, Target("s3://backup", self.service.url, "k", "s"), folder="a", encrypt=False
+        )
+
+    def test_words_of_the_service(self):
+        """A refusal says what the service has answered to the rule."""
+        self.unversioned(refused="Rule")
+        self.assertIn("MalformedXML", self.refusal(self.add, "cloud --all --no-encrypt"))
 
     def test_bucket_in_use(self):
         """A bucket that may hold another's data or rules is refused, and not changed."""
         for to, state in (TARGET, {}), ("s3://backup", {"status": "Suspended"}), ("s3://backup", {"rule": "theirs"}):
             changed = self.unversioned(**state)
-            self.assertIn("--no-history", self.refusal(self.add, "cloud --all", to))
+            self.assertIn("--no-history", self.refusal(self.add_plain, "cloud --all", to))
             self.assertEqual(changed, [])
         changed = self.unversioned()
         self.service.buckets["backup"]["theirs"] = [Stored("theirs", b"theirs")]
-        self.assertIn("--no-history", self.refusal(self.add))
+        self.assertIn("--no-history", self.refusal(self.add_plain))
         self.assertEqual((changed, self.do(self.fs.mirrors.list()), self.key.exists()), ([], [], False))
+
+    def test_repository(self):
+        """It takes a bucket that is in use, or with --no-history a new one, and leaves either as it is."""
+        changed = self.unversioned()
+        self.add("cloud --all --no-history")
+        self.mirror("run cloud --once")
+        self.assertIn(CAN_BE_ERASED, self.add("other --all", "s3://backup/other")["messages"])
+        self.assertEqual((changed, self.alarm()), ([], ""))
 
     def test_accepted(self):
         """--no-history leaves the bucket as it is, and holds for that place alone."""
         changed = self.unversioned()
-        self.add("cloud --all --no-history")
+        self.add_plain("cloud --all --no-history")
         self.mirror("run cloud --once")
         self.assertEqual((changed, self.alarm()), ([], ""))
         self.assertIn("--no-history", self.refusal(self.mirror, "change cloud --to s3://backup/moved"))
@@ -178,9 +210,9 @@ class HistoryTests(SafeguardCase):
             return Answer(usual.status, usual.headers | {"x-amz-version-id": version}, usual.body)
 
         self.service.tamper = partial(answer, "null")
-        self.assertIn("--no-history", self.refusal(self.add))
+        self.assertIn("--no-history", self.refusal(self.add_plain))
         self.service.tamper = partial(answer, "v1")
-        self.assertTrue(self.add()["keeps_past"])
+        self.assertTrue(self.add_plain()["keeps_past"])
 
     def test_first_run(self):
         """A target that is not stored is refused too, in a bucket and in a second cluster."""
@@ -193,7 +225,7 @@ class HistoryTests(SafeguardCase):
 
     def test_history_ends(self):
         """A mirror whose target has lost its versioning goes on, and is a problem until that is accepted."""
-        self.add()
+        self.add_plain()
         self.unversioned("Suspended")
         self.mirror("run cloud --once")
         self.assertIn("`dfs mirror change cloud --no-history`", self.alarm())

@@ -1,4 +1,4 @@
-"""What a target is spared: renamed files are not sent again, and a full disk can be freed."""
+"""What a target is spared: no bytes are sent for a new name or attribute, and a full disk can be freed."""
 
 from functools import partial
 from operator import itemgetter
@@ -6,12 +6,18 @@ from operator import itemgetter
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.client.backup import calls
 from dfs.client.backup.disk.service import RESERVE
+from dfs.client.backup.mirrors import Target
 from dfs.client.backup.options import Setup
+from dfs.client.backup.test.released import set_up_as_released
 from dfs.client.backup.test.test_encrypted import EncryptedCase
 from dfs.client.backup.test.test_removable import DAY, RUN, UsbCase
+from dfs.client.sync import s3, sender
 from dfs.client.sync.bucket import Full
-from dfs.client.sync.test.services import Refusal
-from dfs.client.sync.test.test_services import TARGET
+from dfs.client.sync.identity import Identity
+from dfs.client.sync.objects import essence
+from dfs.client.sync.test.services import B2, Refusal
+from dfs.client.sync.test.test_services import PART, TARGET, ServiceCase
+from dfs.protocol.values import TAG, Properties
 
 PRUNE = "prune m /mnt/usb/backup --force"
 SIZE = 100_000
@@ -33,16 +39,19 @@ class RenameTests(SpaceCase):
     def test_plain(self):
         """Renamed files are neither sent nor held, even if they are all that the folder has."""
         self.round()
+        self.world.run(2.0)
         self.rename("d/")
         self.assertEqual(itemgetter("files", "bytes", "held_deletes")(self.round()), (3, 0, 0))
         self.assertEqual(self.on_disk("d/old"), b"old")
+        self.mirror("restore /mnt/usb/backup dfs:b")
+        self.assertEqual(*(Identity.of(self.do(self.fs.stat(f"{each}/d/old"))) for each in "ab"))
         self.mirror("check m /mnt/usb/backup")
 
     def test_encrypted(self):
-        """That holds for an encrypted disk too, and both the present and the past come back."""
+        """That holds for an encrypted mirror of dfs 0.8.0 too, and both the present and the past come back."""
         self.patch(calls, "Setup", partial(Setup, drives=self.socket))
         self.do(self.fs.mirrors.remove("m"))
-        self.mirror(f"add e --all --to /mnt/usb/backup --backup-key {self.mktemp()}")
+        set_up_as_released(self, "e", Target("/mnt/usb/backup"))
         before = self.tree("a/")
         self.mirror("run e --once")
         for prefix in "d/", "e/":
@@ -54,6 +63,18 @@ class RenameTests(SpaceCase):
         self.mirror(f"restore e/a dfs:c --at {self.first_time('e/a')}")
         self.assertEqual((self.tree("b/"), self.tree("c/")), (self.tree("a/"), before))
 
+    def test_encrypted_without_index(self):
+        """The files of an encrypted mirror come back although their lines of the index are lost."""
+        self.patch(calls, "Setup", partial(Setup, drives=self.socket))
+        self.do(self.fs.mirrors.remove("m"))
+        set_up_as_released(self, "e", Target("/mnt/usb/backup"))
+        self.put("d/x")
+        self.mirror("run e --once")
+        self.disk.open("/mnt/usb/backup/a/d/.dfs-index").pwrite([bytes(4096)], 0)
+        self.mirror("restore e/a dfs:b")
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
+        self.assertIn("b/d/x may lack its permissions", self.errors.getvalue())
+
     def test_held_file_under_another_name(self):
         """The copy of a file whose delete is held keeps its name."""
         self.round()
@@ -63,6 +84,44 @@ class RenameTests(SpaceCase):
         self.do(self.fs.rename("b/old", "a/found"))
         self.assertEqual(self.round(1)["held_deletes"], 3)
         self.assertEqual(self.on_disk("old"), b"old")
+
+
+def change_attributes(case, path, **own):
+    properties = Properties(10**18, 0o600).changed(own)
+    case.do(case.fs.set_properties(f"a/{path}", properties))
+    return properties
+
+
+class AttributeTests(SpaceCase):
+    def test_plain_disk(self):
+        """Only the record is written.  Each earlier state still has the bytes, also once the file is replaced."""
+        self.round()
+        for who in "me", "you":
+            self.world.run(2.0)
+            properties = change_attributes(self, "old", who=who)
+            self.assertEqual(itemgetter("files", "bytes")(self.round()), (1, 0))
+        self.mirror("restore /mnt/usb/backup dfs:b")
+        self.assertEqual(essence(self.do(self.fs.stat("b/old")).properties), essence(properties))
+
+        self.put("old", content=b"new", properties=properties)
+        self.assertEqual(self.round()["bytes"], 3)
+        self.mirror(f"restore /mnt/usb/backup dfs:c --at {self.first_time('/mnt/usb/backup')}")
+        self.assertEqual((self.tree("c/")["old"], self.do(self.fs.stat("c/old")).properties.mode), (b"old", 0))
+
+
+class PlainServiceTests(ServiceCase):
+    def test_attributes(self):
+        """A service copies the object onto itself, and a long one in parts."""
+        self.serve(B2)
+        self.patch(s3, "MAX_SMALL_FILE", 0)
+        self.patch(sender, "COPY_PART", 2 * PART)
+        self.put("long", content=bytes(range(250)) * 20)
+        self.run_once()
+        for path in "old", "long":
+            change_attributes(self, path, **{f"{TAG}year": "2026"})
+        self.assertEqual(itemgetter("files", "bytes")(self.run_once()), (2, 0))
+        self.mirror(f"restore {TARGET} dfs:b")
+        self.assertEqual((self.files("b/"), self.service.uploads), (self.files("a/"), {}))
 
 
 class ServiceTests(EncryptedCase):

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.backup import calls, turns
 from dfs.client.backup.mirrors import Target
 from dfs.client.backup.options import POLL_INTERVAL, Setup
+from dfs.client.backup.test.released import set_up_as_released
 from dfs.client.backup.test.test_lost import lose_files
 from dfs.client.backup.test.test_removable import DAY, UsbCase
 from dfs.client.errors import FileExists, Unavailable
@@ -32,6 +33,10 @@ class TurnsCase(UsbCase):
 
     def add(self, **more):
         self.do(self.fs.mirrors.set_up("usb", Target(FOLDER), **more))
+        self.mirror("run usb --once")
+
+    def add_as_released(self):
+        set_up_as_released(self, "usb", Target(FOLDER))
         self.mirror("run usb --once")
 
     def add_second(self):
@@ -62,7 +67,7 @@ class TurnsCase(UsbCase):
 class TurnsTests(TurnsCase):
     def test_named_after_split(self):
         """A mirror that has split off does not take the disk of the one that it came from for its own."""
-        self.add()
+        self.add_as_released()
         self.share_with_second()
         self.put("new")
         self.mirror("run usb --once")
@@ -166,6 +171,7 @@ class UpgradeTests(TurnsCase):
 
     def test_all_buckets(self):
         """The disk that has missed rounds gets a mirror of its own, and nothing is copied again."""
+        self.add = self.add_as_released
         self.check_split()
 
     def test_one_bucket(self):

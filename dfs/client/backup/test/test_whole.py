@@ -669,7 +669,7 @@ class ScaleTests(WholeCase):
         found = self.do(self.fs.mirrors.unprotected())
         self.assertEqual((len(found.buckets), found.is_cut), (m.MAX_UNPROTECTED, True))
 
-        async def record_round(runner, client, location, former_owners):
+        async def record_round(runner, client, location, former_owners, since):
             mirror = m.Mirror("all", runner._folder, "", 0, 0)
             for step in (m.MirrorStep.BEGIN, m.MirrorStep.FINISH):
                 await client.mirrors.move(mirror, runner._number, step)

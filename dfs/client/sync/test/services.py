@@ -332,12 +332,16 @@ class StandIn(ThreadingHTTPServer):
             raise Refusal(429, "TooManyRequests")
         versions.insert(-1, stored)
 
-    def _copy(self, request):
+    def _source_of(self, request):
         bucket, _, key = unquote(request.headers["x-amz-copy-source"]).removeprefix("/").partition("/")
-        source = self._find(evolve(request, bucket=bucket, key=key))
+        return self._find(evolve(request, bucket=bucket, key=key))
+
+    def _copy(self, request):
+        source = self._source_of(request)
         is_replaced = request.headers.get("x-amz-metadata-directive") == "REPLACE"
         headers = self._described(request).headers if is_replaced else dict(source.headers)
-        stored = Stored(request.key, source.body, headers, list(source.tags))
+        tagged = self._described(request) if request.headers.get("x-amz-tagging-directive") == "REPLACE" else source
+        stored = Stored(request.key, source.body, headers, list(tagged.tags))
         stored.etag = md5(source.body).hexdigest()
         self._write(request.bucket, stored)
         return document("CopyObjectResult", elements(ETag=f'"{stored.etag}"'))
@@ -373,7 +377,12 @@ class StandIn(ThreadingHTTPServer):
         start = 0
         end = len(stored.body)
         if "range" in request.headers:
-            start = int(re.fullmatch(r"bytes=(\d+)-", request.headers["range"])[1])
+            first, last = re.fullmatch(r"bytes=(\d+)-(\d*)", request.headers["range"]).groups()
+            start = int(first)
+            if start >= end:
+                raise Refusal(416, "InvalidRange")
+            end = min(end, int(last) + 1) if last else end
+            headers["content-range"] = f"bytes {start}-{end - 1}/{len(stored.body)}"
         elif "partNumber" in request.query and stored.parts:
             number = int(request.query["partNumber"])
             start = sum(stored.parts[: number - 1])
@@ -390,6 +399,10 @@ class StandIn(ThreadingHTTPServer):
         if (upload_id := request.query["uploadId"]) not in self.uploads:
             raise Refusal(404, "NoSuchUpload")
         stored, received = self.uploads[upload_id]
+        if request.method == "PUT" and "x-amz-copy-source" in request.headers:
+            first, last = map(int, re.findall(r"\d+", request.headers["x-amz-copy-source-range"]))
+            part = received[int(request.query["partNumber"])] = self._source_of(request).body[first : last + 1]
+            return document("CopyPartResult", elements(ETag=f'"{md5(part).hexdigest()}"'))
         if request.method == "PUT":
             received[int(request.query["partNumber"])] = request.body
             stored.time = self.clock()

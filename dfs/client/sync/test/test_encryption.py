@@ -10,10 +10,11 @@ from attrs import evolve
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.client.backup.target import state
+from dfs.client.backup.target.age_writer import MAX_RECORD, encrypt
 from dfs.client.errors import BadRequest
 from dfs.client.sync import objects
 from dfs.client.sync.decryption import Decryption
-from dfs.client.sync.encryption import MAX_RECORD, SEALED, Encryption, Tampered, listed_size
+from dfs.client.sync.encryption import SEALED, Encryption, Tampered, listed_size
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.security import age
 from dfs.protocol.security.age import CHUNK, SEALED_CHUNK, USUAL_HEAD
@@ -45,7 +46,7 @@ def part_of(encrypted, content, offset, length):
 
 def stored(content, own=None, seed=b"seed", place=PLACE):
     """The body and the headers of a file's object."""
-    encrypted = ENCRYPTION.encrypt(place, info_of(content, own), seed)
+    encrypted = encrypt(ENCRYPTION, place, info_of(content, own), seed)
     return part_of(encrypted, content, 0, encrypted.size), encrypted.headers
 
 
@@ -99,7 +100,7 @@ class ObjectTests(SynchronousTestCase):
     def test_ranges(self):
         """Parts of any size add up to the object, and a download may go on at any offset."""
         content = Random(1).randbytes(2 * CHUNK + 5)
-        encrypted = ENCRYPTION.encrypt(PLACE, info_of(content), b"seed")
+        encrypted = encrypt(ENCRYPTION, PLACE, info_of(content), b"seed")
         body, headers = stored(content)
         for length in (USUAL_HEAD * 50, SEALED_CHUNK, SEALED_CHUNK + USUAL_HEAD, 100_000):
             ranges = [(start, min(length, len(body) - start)) for start in range(0, len(body), length)]
@@ -118,7 +119,7 @@ class ObjectTests(SynchronousTestCase):
     def test_no_nonce_twice_for_one_digest(self):
         """Two files get other keys although they have one digest.  A writer can choose that, as XXH3 is in it."""
         info = info_of(b"one")
-        one, other = (ENCRYPTION.encrypt(PLACE, each, b"seed") for each in (info, evolve(info, file_id=2)))
+        one, other = (encrypt(ENCRYPTION, PLACE, each, b"seed") for each in (info, evolve(info, file_id=2)))
         self.assertNotEqual(one.payload.key, other.payload.key)
 
     def test_golden(self):
