@@ -1,6 +1,7 @@
 """Full disks under `dfs serve`: each way to fill them, each number of disks and each store at least once."""
 
 import errno
+import hashlib
 import os
 import shutil
 import subprocess
@@ -110,7 +111,8 @@ class FullDiskTests(full_disks.FullDisksCase):
             self.until(lambda: not self.refusal("afterwards", 1 << 20), "an upload", 60)
 
     def test_mount(self) -> None:
-        """A program that writes for ever gets ENOSPC from `write`, and deleting works."""
+        """A program that writes for ever gets ENOSPC from `write`.  Its `close` stores exactly the accepted bytes, and
+        deleting works."""
         if not (shutil.which(PROGRAM) and os.access("/dev/fuse", os.W_OK)):
             raise SkipTest("FUSE is not available here")
         self.build(1, "semidbm")
@@ -120,8 +122,15 @@ class FullDiskTests(full_disks.FullDisksCase):
         self.assertIn(b"is mounted", mount.stdout.readline())
         self.addCleanup(subprocess.run, [PROGRAM, "-uz", mounted], check=True)
         file, piece = os.open(mounted / "endless", os.O_WRONLY | os.O_CREAT), full_disks.body("piece", 1 << 20)
-        error = self.assertRaises(OSError, lambda: [os.write(file, piece) for _ in range(4000)])
-        self.assertEqual((error.errno, self.assertRaises(OSError, os.close, file).errno), (errno.ENOSPC, errno.ENOSPC))
+        accepted = hashlib.sha256()
+        with self.assertRaises(OSError) as refused:
+            for _ in range(4000):
+                accepted.update(piece[: os.write(file, piece)])
+        self.assertEqual(refused.exception.errno, errno.ENOSPC)
+        os.close(file)
+        stored = self.client.get_object(Bucket=full_disks.BUCKET, Key="endless")
+        self.assertGreater(stored["ContentLength"], 16 << 20)
+        self.assertEqual(hashlib.sha256(stored["Body"].read()).digest(), accepted.digest())
         self.check_readable()
         (mounted / "kept").unlink()
         (mounted / "afterwards").write_bytes(piece)

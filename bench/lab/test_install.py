@@ -312,7 +312,7 @@ class InstallTests(RealClusterCase):
         running = self.unit("InvocationID")
         back_up = back_up.replace("YOUR-KEY", keys["access_key_id"])
         done = self.type(f"{{ {back_up} }} <<END\n{keys['secret_access_key']}\nEND")
-        self.assertRegex(done.stdout, r"(?s)keeps history.*`dfs serve` on \S+ does the copying")
+        self.assertRegex(done.stdout, r"(?s)keeps replaced and deleted files.*`dfs serve` on \S+ does the copying")
         self.assertEqual(self.unit("InvocationID"), running)
         self.type("".join(others))
         self.assertIn("  + ExecReload=", self.install("--gateway-processes 1").stdout)
@@ -416,7 +416,9 @@ class InstallTests(RealClusterCase):
         return self.type(f"set +e; {lines}", code=None).stdout if self.init() else ""
 
     def is_backed_up(self) -> bool:
-        return self.inside(*OFFSITE, "stat", f"backup/{self.files[-1]}", code=None).returncode == 0
+        name = self.files[-1]
+        restored = self.type(f"dfs mirror restore cloud/{name} ./found >&2 && cat found/* && rm -r found", code=None)
+        return restored.stdout.split() == [name]
 
     # ---- the other pages
 

@@ -55,6 +55,11 @@ class UsbCase(ServeCase):
 
         self.until(is_safe, "the end of the round", 120)
 
+    def is_copying_long_file(self):
+        """Whether a plain copy has a part of it, or a repository a pack."""
+        has_pack = any(each.stat().st_size > LONG // 10 for each in self.usb.path.glob("data/*/*"))
+        return has_pack or any(self.usb.path.glob(".dfs-uploads/*/content"))
+
     def drill(self, *flags):
         contents = {name: name.encode() * (name != "empty") for name in ODD_NAMES}
         self.store(contents | {"replaced": b"old", "deleted": b"deleted"})
@@ -68,7 +73,7 @@ class UsbCase(ServeCase):
         self.store(
             {"replaced": b"new", "long": draw.randbytes(LONG)} | {f"many/{n}": draw.randbytes(n) for n in range(99)}
         )
-        self.until(lambda: any(self.usb.path.glob(".dfs-uploads/*/content")), "the copy of the long file")
+        self.until(self.is_copying_long_file, "the copy of the long file")
         self.usb.pull()
         self.usb.unmount()
         self.until(lambda: self.document("mirror", "list")["disk"] == "absent", "a status without the disk", 60)
@@ -99,10 +104,28 @@ class DrillTests(UsbCase):
         self.assertEqual(sorted(past), [b"deleted", b"old"])
 
     def test_ext4_encrypted(self):
-        """An encrypted backup comes back too, and `age` opens a file on the disk."""
+        """An encrypted backup comes back too, and `restic` reads it."""
         self.plug(LoopDisk)
         self.drill()
-        self.assertEqual(run("age", "--decrypt", "--identity", self.key, self.usb.path / "photos/replaced"), "new")
+        self.check_with_restic()
+
+    def test_exfat_encrypted(self):
+        self.plug(ExfatDisk)
+        self.drill()
+        self.check_with_restic()
+
+    def check_with_restic(self):
+        words = (
+            "restic",
+            "--no-cache",
+            "--no-lock",
+            "--repo",
+            self.usb.path,
+            "--password-command",
+            f"tail -n 1 {self.key}",
+        )
+        run(*words, "check", "--read-data")
+        self.assertEqual(run(*words, "dump", "latest", "/photos/replaced"), "new")
 
 
 class FullTests(UsbCase):

@@ -1,5 +1,6 @@
 """Tests of the FUSE mount: under real ``programs``, under file system test ``suites`` and on an ``old_kernel``.
-``samba`` measures the network drive.
+``samba`` measures the network drive.  ``jobs`` times ordinary jobs on the files of ``trees``, with a ``trial`` for
+each column.
 """
 
 import os

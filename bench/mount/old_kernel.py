@@ -2,8 +2,8 @@
 
     python -m bench.mount.old_kernel [COMMAND ...]
 
-Without a command it runs the mount's tests.  The guest is an ordinary process.  It sees this machine's files read-only,
-writes to its own memory, and has no network but its own loopback.
+Without a command it runs the mount's tests, but not that with Samba.  The guest is an ordinary process.  It sees this
+machine's files read-only, writes to its own memory, and has no network but its own loopback.
 """
 
 import os
@@ -20,7 +20,10 @@ MODULES = Path("/usr/lib/uml/modules")
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"  # in the guest
 TIMEOUT = 1800
 ON_A_KERNEL = "dfs.mount.test.functional"  # the other tests of the mount meet no kernel
-TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "--reporter=bwverbose", ON_A_KERNEL]
+WITH_SAMBA = "test_drive"  # would take a third of the guest's time, and the others make the same calls
+MODULES_OF_TESTS = sorted(Path(__file__).parents[2].joinpath(*ON_A_KERNEL.split(".")).glob("test_*.py"))
+TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "--reporter=bwverbose"]
+TESTS += [f"{ON_A_KERNEL}.{path.stem}" for path in MODULES_OF_TESTS if path.stem != WITH_SAMBA]
 
 LOAD = "import ctypes, sys; m = open(sys.argv[1], 'rb').read(); sys.exit(ctypes.CDLL(None).init_module(m, len(m), b''))"
 INIT = """#!/bin/sh

@@ -6,6 +6,7 @@ Samba on a local folder is measured too: it shows what smbd and smbclient cost w
 import argparse
 import filecmp
 import os
+import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -19,8 +20,12 @@ from bench.sides.side import enter_own_network, installed
 from dfs.test.harness import require
 from dfs.test.harness.samba import Drive
 
+NAMES = 2000
+ADDED = 250
+"""So many files are added to a folder of NAMES.  --scale multiplies only these."""
+
 type Write = Callable[[Path, str], None]
-"""Copies a local folder to a new folder of this name."""
+"""Copies the files of a local folder into the folder of this name."""
 
 
 def write_by_samba(drive: Drive, share: str, source: Path, name: str) -> None:
@@ -35,10 +40,20 @@ def write_by_samba(drive: Drive, share: str, source: Path, name: str) -> None:
         list(pool.map(put, range(min(AT_ONCE, len(names)))))
 
 
-def seconds_to_write(write: Write, stored: Path, name: str, count: int, size: int) -> float:
-    """Write a folder of new files, and compare them with what appears below ``stored``."""
+def add_by_samba(drive: Drive, share: str, source: Path, name: str) -> None:
+    """One client puts the files into a folder that exists."""
+    drive.run(f"lcd {source}", f"cd {name}", *(f"put {each}" for each in os.listdir(source)), share=share)
+
+
+def add_directly(top: Path, source: Path, name: str) -> None:
+    for each in source.iterdir():
+        shutil.copyfile(each, top / name / each.name)
+
+
+def seconds_to_write(write: Write, stored: Path, name: str, count: int, size: int, stem: str = "") -> float:
+    """Write new files into a folder, and compare them with what appears below ``stored``."""
     with TemporaryDirectory(prefix="dfs-samba-") as folder:
-        names = list(map(str, range(count)))
+        names = [f"{stem}{number}" for number in range(count)]
         for each in names:
             Path(folder, each).write_bytes(os.urandom(size))
         seconds = timed(lambda: write(Path(folder), name), 3 * count * size)
@@ -46,12 +61,21 @@ def seconds_to_write(write: Write, stored: Path, name: str, count: int, size: in
     return seconds
 
 
-def measure(write: Write, stored: Path, label: str, turn: int, scale: float) -> dict[str, float]:
+def measure(write: Write, add: Write, stored: Path, label: str, turn: int, scale: float) -> dict[str, float]:
     mib = max(1, round(LARGE_MIB * scale))
     count = max(1, round(SMALL_COUNT * scale))
     large = seconds_to_write(write, stored, f"{label}-large-{turn}", 1, mib * MIB)
     small = seconds_to_write(write, stored, f"{label}-small-{turn}", count, SMALL_SIZE)
-    return {f"write a file of {mib} MiB, MiB/s": mib / large, f"write {count:,} files of 4 KiB, files/s": count / small}
+
+    added = max(1, round(ADDED * scale))
+    adding = seconds_to_write(add, stored, "crowded", added, SMALL_SIZE, stem := f"{label}-{turn}-")
+    for number in range(added):
+        (stored / "crowded" / f"{stem}{number}").unlink()
+    return {
+        f"write a file of {mib} MiB, MiB/s": mib / large,
+        f"write {count:,} files of 4 KiB, files/s": count / small,
+        f"add {added:,} one by one to a folder of {NAMES:,} names, files/s": added / adding,
+    }
 
 
 def main() -> None:
@@ -64,17 +88,24 @@ def main() -> None:
         side.command("redundancy", "/", "3", "--yes")
         drive = Drive(side.cluster)
         local = Path(side.path("local"))
-        drive.share += drive.share.replace("[office]", "[local]").replace(str(drive.folder), str(local))
+        drive.share += f"[local]\ncopy = family\npath = {local}\nshadow:mountpoint = {local}\n"
         drive.set_up()
-        reader = side.mount("reader") / "office"
+        reader = side.mount("reader") / "family"
+        (local / "crowded").mkdir()
+        for number in range(NAMES):
+            (local / "crowded" / f"IMG_{number:04}.jpg").touch()
+        side.cluster.dfs("sync", str(local / "crowded"), "dfs:family/crowded", data=b"")
+
+        def by_samba(share: str) -> tuple[Write, Write]:
+            return partial(write_by_samba, drive, share), partial(add_by_samba, drive, share)
 
         def write_into_mount(source: Path, name: str) -> None:
             copy_folder(source, drive.folder / name, sync=True)
 
         columns = {
-            "mount": partial(measure, write_into_mount, reader, "mount"),
-            "Samba": partial(measure, partial(write_by_samba, drive, "office"), reader, "samba"),
-            "Samba without dfs": partial(measure, partial(write_by_samba, drive, "local"), local, "local"),
+            "mount": partial(measure, write_into_mount, partial(add_directly, drive.folder), reader, "mount"),
+            "Samba": partial(measure, *by_samba("family"), reader, "samba"),
+            "Samba without dfs": partial(measure, *by_samba("local"), local, "local"),
         }
         print(table("three copies", alternate(columns, options.rounds, options.scale), [("Samba", "mount")]))
 

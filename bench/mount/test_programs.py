@@ -12,6 +12,8 @@ from bench.mount import old_kernel, programs
 from dfs.mount.test.functional.mounts import need_fuse
 from dfs.test.pieces import ROOT
 
+TRIAL_RULE = "=" * 79  # trial prints it above each failure
+
 
 def all_passed(printed: str) -> bool:
     """Whether trial's summary counts nothing but successes."""
@@ -24,7 +26,9 @@ class ProgramTests(SynchronousTestCase):
         done = subprocess.run(
             [sys.executable, "-m", module], cwd=ROOT, capture_output=True, text=True, errors="replace", check=False
         )
-        self.assertEqual(done.returncode, 0, done.stdout[-4000:] + done.stderr[-2000:])
+        if done.returncode:
+            failures = done.stdout.partition(TRIAL_RULE)[2] or done.stdout
+            self.fail(failures[-4000:] + done.stderr[-2000:])
         return done.stdout
 
     def test_programs(self) -> None:

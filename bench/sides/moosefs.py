@@ -35,7 +35,7 @@ class MooseFS(Side):
 
     def begin(self) -> None:
         Path(self.path("master"), "metadata.mfs").write_text("MFSM NEW")
-        exports = self._write("exports", f"{PRIVATE} / rw,alldirs,admin,maproot=0:0\n")
+        exports = self._write("exports", f"{PRIVATE}/24 / rw,alldirs,admin,maproot=0:0\n")
         self._serve("mfsmaster", "master", EXPORTS_FILENAME=exports)
         self.until(lambda: listens(MASTER))
         for port, disk in enumerate(self.disks[0], MASTER + 1):

@@ -54,7 +54,7 @@ class SeaweedFS(Side):
         for port, disk in enumerate(others, VOLUME + 1):
             words = [*place, master, f"-port={port}", f"-dir={disk}", "-max=100"]
             self.spawn(f"volume-{port}", *self._weed, "volume", *words)
-        self.until(lambda: listens(self.port))
+        self.until(lambda: listens(self.port, host))
         if is_new:
             self.shell("fs.configure -locationPrefix=/ -fsync -apply")
         self.until(lambda: self._volume_servers() == len(self.disks[0]))

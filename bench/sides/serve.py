@@ -63,6 +63,9 @@ class Dfs(Side):
     def mount_command(self, folder: str) -> list[str]:
         return self.cluster.command("mount", folder, "--foreground", "--dir", self.cluster.dir)
 
+    def remote_mount_command(self, folder: str) -> list[str]:
+        return self.cluster.command("mount", folder, "--foreground", "--meta", self.cluster.meta_addresses())
+
     def files_read_at_start(self) -> list[Path]:
         """Also returns the segments, which a start may read and close again."""
         segments = [path for own in self.disks for disk in own for path in Path(disk).glob("*/segments/*.seg")]

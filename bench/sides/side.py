@@ -65,6 +65,7 @@ class Side:
         self.disks = [[self.path(f"m{at}-d{n}") for n in range(count)] for at, count in enumerate(machines)]
         self.running: list[Process] = []
         self.drives: list[SpinningDisk] = []
+        self._mounts: dict[Path, Process] = {}
         self._slowdown = 1
 
     def __enter__(self) -> Self:
@@ -146,7 +147,7 @@ class Side:
 
     def files_read_at_start(self) -> list[Path]:
         """Return the files that the system has open.  A walk over the disks would fill the cache of inodes."""
-        return [Path(os.path.realpath(link)) for pid in self._pids() for link in Path(f"/proc/{pid}/fd").glob("*")]
+        return [Path(os.path.realpath(link)) for pid in self.pids() for link in Path(f"/proc/{pid}/fd").glob("*")]
 
     def busy_seconds(self) -> float:
         """Return the seconds that an emulated disk has spent on seeks and transfers, as the mean of all."""
@@ -178,11 +179,27 @@ class Side:
         """Return a command that mounts the system on this folder, and stays in the foreground."""
         raise NotImplementedError
 
-    def mount(self, name: str) -> Path:
-        self.spawn(name, *self.mount_command(folder := self.path(name)))
-        self.cluster.at_end(self.succeeds, "umount", "--lazy", folder)
+    def remote_mount_command(self, folder: str) -> list[str]:
+        """Return such a command for a machine that has none of the disks."""
+        return self.mount_command(folder)
+
+    def mount(self, name: str, flags: Sequence[str] = ()) -> Path:
+        folder = self.path(name)
+        return self.mount_by([*self.mount_command(folder), *flags], Path(folder))
+
+    def mount_by(self, command: Sequence[str], folder: Path) -> Path:
+        """Start a command that mounts the system on the folder, and wait until it has."""
+        self.spawn(folder.name, *command)
+        self._mounts[folder] = self.running[-1]
+        self.cluster.at_end(self.succeeds, "umount", "--lazy", str(folder))
         self.until(lambda: os.path.ismount(folder))
-        return Path(folder)
+        return folder
+
+    def unmount(self, folder: Path) -> None:
+        """Unmount a folder, and kill its program."""
+        self.run("umount", "--lazy", str(folder))
+        self.running.remove(program := self._mounts.pop(folder))
+        kill_all(program)
 
     def logs(self) -> str:
         """Return the end of the output of each of the system's programs."""
@@ -260,13 +277,13 @@ class Side:
             key = hmac.digest(key, part.encode(), "sha256")
         return key
 
-    def _pids(self) -> list[int]:
+    def pids(self) -> list[int]:
         return [pid for each in self.running for pid in each.family()]
 
     def _of_processes(self, name: str) -> list[str]:
         """Read the file of this name in /proc for each process of the system."""
         texts = []
-        for pid in self._pids():
+        for pid in self.pids():
             with suppress(FileNotFoundError, ProcessLookupError):  # it has just ended
                 texts.append(Path(f"/proc/{pid}/{name}").read_text())
         return texts

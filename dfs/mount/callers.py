@@ -4,6 +4,7 @@
 These read ``status`` and never ``stat``, which waits for a process that closes its files in ``execve``.
 """
 
+import os
 import re
 import signal
 
@@ -26,6 +27,14 @@ def process_of(thread: int) -> int:
     """The id of the thread's process, or UNKNOWN."""
     found = re.search(rb"\nTgid:\s*(\d+)", _status(thread))
     return int(found[1]) if found else UNKNOWN
+
+
+def session_of(thread: int) -> int:
+    """The id of the thread's session, or UNKNOWN."""
+    try:
+        return os.getsid(thread) if thread else UNKNOWN
+    except OSError:  # it has ended
+        return UNKNOWN
 
 
 def has_signal(thread: int, signals: int) -> bool:

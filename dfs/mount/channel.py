@@ -3,11 +3,11 @@
 import errno
 import os
 import traceback
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
-from functools import partial
-from itertools import islice
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from itertools import batched, islice
 from struct import Struct, iter_unpack, pack, unpack_from
+from time import perf_counter
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.interfaces import IReadDescriptor
@@ -16,20 +16,23 @@ from zope.interface import implementer
 
 from dfs.client.errors import DFSError, Unavailable
 from dfs.mount.callers import KILLED, TERMINATING_SIGNALS, UNKNOWN, has_signal, process_of
-from dfs.mount.files import PASSED_ON, OpenFile
-from dfs.mount.inodes import Holding, Inode
+from dfs.mount.files import PASSED_ON
+from dfs.mount.inodes import Dentry, Holding, Inode
+from dfs.mount.loans import POLL_INTERVAL
+from dfs.mount.open_file import OpenFile
 from dfs.mount.operations import (
     AT_ONCE,
     BLOCK,
+    FLUSH,
     LSEEK,
     MAX_WRITE,
     OPERATIONS,
-    RENAME,
-    RENAME2,
+    RELEASE,
     WRITE,
     Operations,
     Request,
 )
+from dfs.mount.rename_gate import NameUse
 from dfs.protocol.values import StoreReason
 from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.concurrency import gather, pause
@@ -44,6 +47,10 @@ INTERRUPT = 36
 BATCH_FORGET = 42
 INVALIDATE_INODE = 2
 INVALIDATE_ENTRY = 3
+EXPIRE_ONLY = 1
+NOTICES_AT_ONCE = 1000
+TURN_SECONDS = 0.002  # after which the reactor gets its turn
+AWAKE_SECONDS = 60e-6 if (os.process_cpu_count() or 1) > 1 else 0.0  # with one core the program could not run meanwhile
 MAX_INODES = 200_000  # beyond these the kernel is asked to forget files
 STORE_INTERVAL = 1.0  # seconds between two rounds of what is stored without a request
 STORES_AT_ONCE = 32  # of such a round, at once
@@ -66,6 +73,7 @@ class Channel:
         self._warn = warn
         self._inodes = operations.inodes
         self._reactor = operations.inodes.reactor
+        self._gate = operations.gate
         self._turns = ByteSemaphore(AT_ONCE)
         self._drafting: set[OpenFile] = set()
         self._draft_turns = ByteSemaphore(STORES_AT_ONCE)
@@ -75,11 +83,17 @@ class Channel:
         self._evict_at = MAX_INODES
         self._is_stopping = self._is_unmounted = False
         self._rest: Deferred[None] = succeed(None)
+        self._recalling = Lock()
+        self._earlier: set[int] = set()  # the requests that were running at the last poll
+        operations.locks.kernel = self
 
     async def serve(self) -> None:
         """Serve the kernel's requests, until the folder is unmounted and every file is stored."""
         self._reactor.addReader(self)
-        with call_every(self._reactor, STORE_INTERVAL, self._end_waits):
+        with (
+            call_every(self._reactor, STORE_INTERVAL, self._end_waits),
+            call_every(self._reactor, POLL_INTERVAL, self._poll),
+        ):
             while not self._is_unmounted:
                 self._rest = pause(self._reactor, STORE_INTERVAL)
                 with suppress(CancelledError):
@@ -89,7 +103,36 @@ class Channel:
             async with self._turn(AT_ONCE):
                 await self._operations.release_all()
             await self._store_unasked()
+        await self._recalling.acquire()
         os.close(self._descriptor)
+
+    def _poll(self) -> None:
+        """Look for changes, and tell the kernel of those that were found.
+
+        A notice needs the lock of its folder.  So it is put off while a slow request may hold that: a thread that waits
+        there would hold up the other notices, and could not be killed.
+        """
+        self._operations.namespace.lookup.loans.poll()
+        slow = (request.use for number, request in self._running.items() if number in self._earlier)
+        busy = {inode for use in slow if use is not None for inode, _ in use.names}
+        self._earlier = set(self._running)
+        if self._recalling.locked or self._is_unmounted:
+            return
+        due = [each for each in self._inodes.recalled if each.parent not in busy and not each.lock.locked]
+        if due or self._inodes.stale:
+            Deferred.fromCoroutine(self._recall(due))  # type: ignore[unused-awaitable]
+
+    async def _recall(self, dentries: list[Dentry]) -> None:
+        """Have the kernel look these names up again.  A rename can overtake a notice, and the new name is then due."""
+        opened = {inode.dentry for inode in self._operations.files.opened}
+        async with Holding(self._reactor, self._recalling.acquire(), self._recalling.release):
+            for some in batched(dentries, NOTICES_AT_ONCE, strict=False):
+                places = {each: (each.parent, each.part) for each in some if each.parent}
+                notices = [_entry_notice(*place, each in opened) for each, place in places.items()]
+                await self._notify(INVALIDATE_ENTRY, notices)
+                renamed = {each for each, place in places.items() if place != (each.parent, each.part)}
+                self._inodes.recalled -= set(some) - renamed
+            await self.drop_stale()
 
     def _end_waits(self) -> None:
         """Let signals end the long wait of stores for a cluster that is away: those of a program, and our own.
@@ -100,8 +143,6 @@ class Channel:
         files = self._operations.files
         if self._is_stopping and files.is_held_up(STOP_PATIENCE):
             files.give_up()
-        if self._is_stopping:
-            self._operations.namespace.give_up_times(STOP_PATIENCE)
         if files.is_held_up(OUTAGE_SECONDS):
             for number, request in list(self._running.items()):
                 is_store = request.signals == KILLED
@@ -132,7 +173,7 @@ class Channel:
         try:
             async with Holding(self._reactor, self._draft_turns.acquire(1), lambda: self._draft_turns.release(1)):
                 if await files.can_store_unasked(file):
-                    async with self._turn(1):
+                    async with self.using(file.inode):
                         await files.store_unasked(file)
         except Exception as error:  # noqa: BLE001 - the user is warned
             self._number_of(error, file.inode)
@@ -140,28 +181,25 @@ class Channel:
             self._drafting.remove(file)
 
     async def _store_unasked(self) -> None:
-        """Store the times of folders, and after :meth:`stop` the changes of open files."""
+        """After :meth:`stop`, store the changes of open files."""
+        if not self._is_stopping:
+            return
         files = self._operations.files
-        namespace = self._operations.namespace
-        jobs: list[tuple[Inode, Callable[[], Awaitable[None]]]] = []
-        if self._is_stopping:
-            changed = (file for file in files.opened.values() if file.inode.is_dirty and not file.is_emptied)
-            jobs += [(file.inode, partial(files.store, file, StoreReason.UNASKED)) for file in changed]
-        jobs += [(folder, partial(namespace.store_time, folder)) for folder in namespace.touched]
-        waiting = iter(jobs)
+        changed = [file for file in files.opened.values() if file.inode.is_dirty and not file.is_emptied]
+        waiting = iter(changed)
 
         async def work() -> None:
-            for inode, job in waiting:
+            for file in waiting:
                 try:
-                    async with self._turn(1):
-                        await job()
+                    async with self.using(file.inode):
+                        await files.store(file, StoreReason.UNASKED)
                 except Exception as error:  # noqa: BLE001 - the user is warned
-                    self._number_of(error, inode)
+                    self._number_of(error, file.inode)
                     if isinstance(error, Unavailable):
                         return
 
-        if jobs:
-            await gather(self._reactor, (work() for _ in jobs[:STORES_AT_ONCE]))
+        if changed:
+            await gather(self._reactor, (work() for _ in changed[:STORES_AT_ONCE]))
 
     def _turn(self, turns: int) -> Holding:
         return Holding(self._reactor, self._turns.acquire(turns), lambda: self._turns.release(turns))
@@ -177,11 +215,27 @@ class Channel:
         self._rest.cancel()
 
     def doRead(self) -> Failure | None:
+        """Serve the waiting requests.  A program that was answered often sends the next within microseconds, and to
+        wait for that awake costs less than to sleep and be woken.
+        """
+        now = awake_until = perf_counter()
+        end = now + TURN_SECONDS
+        while now < end:
+            has_read = self._read()
+            now = perf_counter()
+            if has_read:
+                awake_until = now + (0.0 if self._running else AWAKE_SECONDS)
+            elif now >= awake_until:
+                break
+        return None
+
+    def _read(self) -> bool:
+        """Read a request and begin it.  Returns whether there was one."""
         buffer = self._buffer = self._buffer or memoryview(bytearray(MAX_WRITE + BLOCK))
         try:
             length = os.readv(self._descriptor, [buffer])
-        except BlockingIOError, FileNotFoundError:  # the request was taken back
-            return None
+        except BlockingIOError, FileNotFoundError:  # or it was taken back
+            return False
         operation, number, inode, uid, gid, thread = REQUEST.unpack_from(buffer)
         body = buffer[REQUEST.size : length]
 
@@ -190,6 +244,8 @@ class Channel:
                 self._inodes.forget(*forgotten)
         elif operation == INTERRUPT:
             self._interrupt(*unpack_from("=Q", body))
+        elif operation in (FLUSH, RELEASE) and self._operations.close_at_once(operation, *unpack_from("=Q", body)):
+            self._send(number, 0)
         elif operation not in OPERATIONS:
             self._send(number, -errno.ENOSYS)
         else:
@@ -200,7 +256,7 @@ class Channel:
             request = Request(self._inodes.known.get(inode, self._inodes.root), (uid, gid), thread, rest, signals)
             answer = self._answer(operation, number, request, layout.unpack_from(body), lent)
             Deferred.fromCoroutine(answer)  # type: ignore[unused-awaitable]  # it tells its own errors
-        return None
+        return True
 
     async def _answer(
         self, operation: int, number: int, request: Request, fields: tuple[int, ...], lent: memoryview | None
@@ -217,22 +273,21 @@ class Channel:
             if operation == WRITE and not self._operations.write_stores(*fields):  # it needs no turn
                 body = await self._operations.write(request, *fields)
             else:
-                moved = request.inode.child(request.names[0]) if operation in (RENAME, RENAME2) else None
-                turns = AT_ONCE if moved and moved.is_folder else 1  # nothing may run beside the rename of a folder
-                async with self._turn(turns):
+                request.use = use = self._operations.names_used(operation, request, fields)
+                async with self._gate.holding(use), self._turn(1):
                     if not request.is_abandoned:
                         body = await OPERATIONS[operation].run(self._operations, request, *fields)
-                    if request.lock is None and not request.needs_fresh_pages:
+                    if request.rest_of_work is None and not request.needs_fresh_pages:
                         self._finish(number, 0, body)  # before the next turn begins, which may change what it says
-            if request.lock is not None:
-                await request.lock
+            if request.rest_of_work is not None:
+                body = await request.rest_of_work
         except CancelledError:
             code = errno.EINTR
         except Exception as error:  # noqa: BLE001 - the calling program is told
             code = errno.EINTR if request.is_abandoned else self._number_of(error, request.inode)
 
-        if request.needs_fresh_pages and (self._inodes.stale or self._invalidating.locked):
-            await self._invalidate()
+        if request.needs_fresh_pages:
+            await self.drop_stale()
         self._finish(number, code, body)
 
         self._buffer = self._buffer or lent
@@ -254,8 +309,8 @@ class Channel:
         unless they take long and the signal is meant to end the program.
         """
         request = self._running.get(number)
-        if request is not None and request.lock is not None:
-            request.lock.cancel()
+        if request is not None and request.wait is not None:
+            request.wait.interrupt()
         elif request is not None:
             self._reactor.callLater(SIGNAL_POLL_INTERVAL, self._poll_signals, number)
 
@@ -288,8 +343,12 @@ class Channel:
         """
 
         def notify() -> None:
-            for notice in notices:
-                self._send(0, kind, notice)
+            try:
+                for notice in notices:
+                    self._send(0, kind, notice)
+            except OSError as error:
+                if error.errno != errno.EINVAL:  # so Linux refuses notices after the unmount
+                    raise
 
         await self._threads.run(notify)
 
@@ -304,15 +363,39 @@ class Channel:
             if notices:
                 await self._notify(INVALIDATE_INODE, notices)
 
+    @asynccontextmanager
+    async def using(self, inode: Inode) -> AsyncIterator[None]:
+        """A turn, in which no folder above the inode is renamed."""
+        async with self._gate.holding(NameUse.of(inode)), self._turn(1):
+            yield
+
+    async def drop_stale(self) -> None:
+        """Have the kernel drop the stale pages, if there are any."""
+        if self._inodes.stale or self._invalidating.locked:
+            await self._invalidate()
+
+    async def drop_name(self, dentry: Dentry) -> None:
+        """Have the kernel look a name up again."""
+        if dentry.parent is not None:
+            await self._notify(INVALIDATE_ENTRY, [_entry_notice(dentry.parent, dentry.part)])
+
     async def _evict(self) -> None:
         """Have the kernel forget the oldest files."""
         known = self._inodes.known
         notices = []
         self._evict_at = 1 << 64
-        for inode in list(islice(known.values(), 1000)):
+        oldest = list(islice(known.values(), 1000))
+        for inode in oldest:
             known[inode.number] = known.pop(inode.number)
+        for inode in oldest:
             if inode.dentry.parent and not inode.is_folder and inode not in self._operations.files.opened:
-                name = inode.dentry.part.encode()
-                notices.append(pack("=QI4x", inode.dentry.parent.number, len(name)) + name + b"\0")
+                notices.append(_entry_notice(inode.dentry.parent, inode.dentry.part))
+                self._inodes.stop_retaining(inode.dentry)
         await self._notify(INVALIDATE_ENTRY, notices)
         self._evict_at = MAX_INODES if notices else len(known) + 100
+
+
+def _entry_notice(folder: Inode, part: str, is_open: bool = False) -> bytes:
+    """The notice that a name must be looked up again.  An open file keeps its path in /proc, from Linux 6.2 on."""
+    name = part.encode()
+    return pack("=QII", folder.number, len(name), EXPIRE_ONLY * is_open) + name + b"\0"

@@ -4,12 +4,14 @@
 |---|---|
 | only writes with O_APPEND | as an append, so that several machines can write one log |
 | a large file was edited or copied, or a file has holes | as an edit: only the changed ranges are sent |
-| anything else | whole; if it is written from start to end, the upload runs beside the writing |
+| anything else | whole |
+
+A long run of writes is sent beside the writing (dfs.mount.early_upload).  Writes wait while too much is not sent.
 
 Every store but that of a ``close`` is a draft (doc/adr/drafts.md).  Changes that wait for long are stored unasked
-(dfs.mount.pace).
+(dfs.mount.pace).  With write-back, the ``close`` of a small file leaves the store to dfs.mount.write_back.
 
-The last two ways replace only the version that was opened.  A store waits while the cluster is away, as on NFS,
+An edit and a whole file replace only the version that was opened.  A store waits while the cluster is away, as on NFS,
 because a shell ignores the errors of ``close``.  What a failure leaves after that:
 
 | failure | then |
@@ -17,6 +19,8 @@ because a shell ignores the errors of ``close``.  What a failure leaves after th
 | the cluster is away during an append | the bytes, stored or not, are left to the user; later appends go on |
 | the cluster is away during another ``fsync`` | the changes stay, and the next ``fsync`` or ``close`` tries again |
 | an unasked store is refused for space or rights | the changes stay, and it is tried again |
+| a write does not fit | nothing has changed |
+| an early upload fails whose bytes were freed | they are lost, and every later call on the open file fails |
 | any other | the local copy is left to the user, and every later call on the open file fails |
 """
 
@@ -28,49 +32,49 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
-from attrs import Factory, define, evolve, frozen
 from twisted.internet.defer import CancelledError, Deferred
 
-from dfs.client.api import Client, ClientOptions
-from dfs.client.download.download import DOWNLOAD_PARALLEL
+from dfs.client.api import Client, ClientOptions, watched_names_of
 from dfs.client.errors import (
     DFSError,
+    Fenced,
     FileExists,
     FileGone,
     FileNotFound,
     Forbidden,
-    LocalFileError,
-    NoSpace,
     PreconditionFailed,
     Unavailable,
 )
-from dfs.client.parts.edits import MAX_SLICE, Edit, Shared
 from dfs.client.remote_file import RemoteFile
-from dfs.client.results import UploadResult
-from dfs.client.upload.begin import LateProperties
-from dfs.client.upload_route import Uploadable
 from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
+from dfs.mount.early_upload import EarlyUpload
+from dfs.mount.fences import FENCE
+from dfs.mount.folder_cache import FolderCache
 from dfs.mount.holes import find_data, find_hole, hole_bytes
-from dfs.mount.inodes import CACHE_SECONDS, Holding, Inode, Inodes, refusal, type_of
-from dfs.mount.local_copy import RANGES, TAIL_BYTES, CopyFolder, CopySource, LocalCopy, StoredRange
+from dfs.mount.inodes import Holding, Inode, Inodes, refusal
+from dfs.mount.local_copy import RANGES, CopyFolder, LocalCopy, LocalDiskFull, StoredRange
+from dfs.mount.names import type_of
+from dfs.mount.open_file import Handle, OpenFile, Unwanted
 from dfs.mount.pace import Pace
-from dfs.mount.quotas import Quotas
+from dfs.mount.sending import STORE_PATIENCE, Sender, WriteOptions, read_copy
+from dfs.mount.small_files import SmallFiles
+from dfs.mount.space import Space
+from dfs.mount.waiting import Change, Kind
+from dfs.mount.write_back import MAX_SIZE, GivenUp, WriteBack
 from dfs.protocol.messages import ADMIN, FileInfo, Right
-from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.rights.evaluation import Principal
-from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Draft, Properties, StoreReason, for_other_bytes
+from dfs.protocol.values import Properties, StoreReason
 from dfs.runtime.interfaces import IThreads
-from dfs.runtime.locks import Lock
 
 MAX_FILE_SIZE = 1 << 43
 MAX_WRITERS = 64  # processes that are told apart for one file
-MAX_IN_MEMORY = 256 << 10  # bytes that are read at once and uploaded from memory
 MAX_UNSHARED = 256 << 10  # so many stored bytes are fetched and sent again, which costs less than sharing them
 MAX_RANGES = 4096  # unchanged ranges that are told apart in one file
 MAX_GIVEN_UP = 64 << 10  # bytes of such a range that are rather sent again than that the file is stored for it
+MAX_WAITING = 64 << 20  # changed bytes outside an early upload, beyond which a write first stores its file
+MIN_WAITING = 1 << 20  # the same while the local disk is short
 MAX_COPIED = 1 << 30  # bytes of one copy_file_range, whose answer has 32 bits
-STORE_PATIENCE = 3600.0  # seconds that a store waits for the cluster: enough for a reboot
 PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
 """Failures of storing that programs are told as they are."""
 
@@ -82,117 +86,11 @@ def store_patience(patience: float) -> float:
     return patience if patience < ClientOptions().patience else max(patience, STORE_PATIENCE)
 
 
-class Unwanted(LocalFileError):
-    """A store has stopped before its commit, because the file is being removed."""
-
-
-@frozen
-class WriteOptions:
-    """The options with which a mount stores files.  ``folder`` holds the local copies.
-
-    :ivar patience: seconds without progress after which a store fails.
-    """
-
-    folder: str
-    replication: int | None
-    chunk_size: int | None
-    patience: float = STORE_PATIENCE
-
-
-@frozen
-class EarlyUpload:
-    """An upload that runs while the file is still being written.  A failure is returned as its result."""
-
-    name: str
-    source: CopySource
-    result: Deferred[UploadResult | Exception]
-
-
-@define(eq=False)
-class OpenFile:
-    """The state that all open handles of one inode share.  The flags describe the changes since the file was last
-    stored.
-
-    :ivar stored: the size of the stored version.
-    :ivar checked_at: when its name was last seen to be that of a regular file, by the reactor's clock.
-    :ivar writers: the processes that changed it; ``thread`` is the thread that did so last.
-    :ivar drafters: the processes that wrote the stored version, if that is a draft of this open file.
-    :ivar changers: how many handles have changed it so far.  ``stored_changers`` is that number at the last store.
-    :ivar pace: None while there is nothing to store unasked.
-    :ivar is_refused: the user was told that an unasked store was refused.
-    :ivar is_emptied: O_TRUNC is the only change.
-    :ivar error: the number with which it failed for good.
-    :ivar losses: how many appends were given up.
-    """
-
-    inode: Inode
-    stored: int
-    checked_at: float
-    handles: set[Handle] = Factory(set)
-    copy: LocalCopy | None = None
-    early: EarlyUpload | None = None
-    writers: set[int] = Factory(set)
-    thread: int | None = None
-    drafters: set[int] = Factory(set)
-    changers: int = 0
-    stored_changers: int = 0
-    pace: Pace | None = None
-    is_refused: bool = False
-    is_appended: bool = True
-    is_sequential: bool = True
-    is_emptied: bool = False
-    error: int = 0
-    losses: int = 0
-
-    @property
-    def authors(self) -> set[int]:
-        """The processes whose ``close`` makes an ordinary version of the file."""
-        return self.writers or self.drafters
-
-    def draft(self, reason: StoreReason) -> Draft | None:
-        """How the next store is marked.  After the first change through another ``open`` it supersedes no draft, so
-        that the past keeps the state from before that.
-        """
-        continues = bool(self.drafters) and self.changers == self.stored_changers
-        return Draft(reason, continues) if continues or reason is not StoreReason.CLOSED else None
-
-    def check_wanted(self) -> None:
-        """Raises Unwanted if the file is being removed.  A commit is never cancelled: it might arrive all the same."""
-        if self.inode.dentry.removals or self.inode.is_removed:
-            raise Unwanted(f"{self.inode.name!r} is being removed")
-
-
-@define(eq=False)
-class Handle:
-    """
-    The handle of one ``open`` call, with its own read-ahead.
-
-    :ivar is_direct: its reads and writes go past the kernel's cache.
-    :ivar is_synced: it was opened with O_SYNC or O_DSYNC.
-    :ivar losses: those of the file that this handle was told of.
-    """
-
-    file: OpenFile
-    reads: bool
-    writes: bool
-    is_direct: bool
-    reader: RemoteFile | None
-    losses: int
-    is_synced: bool = False
-    has_changed: bool = False
-    lock: Lock = Factory(Lock)
-
-    def for_change(self) -> OpenFile:
-        """Note that the file is about to be changed through this handle, and return it."""
-        self.file.changers += not self.has_changed
-        self.has_changed = True
-        return self.file
-
-
 class Files:
     """Opens, reads, changes and stores the files of a mount.  Calls raise OSError, DiskError and DFSError.
 
     :param warn: takes a message for the user.
+    :ivar on_created: called when a new file has been stored for the first time, or its late store has failed.
     """
 
     def __init__(
@@ -206,18 +104,35 @@ class Files:
         self._copies = CopyFolder(threads, options.folder)
         self.options = options
         self.opened: dict[Inode, OpenFile] = {}
-        self.quotas = Quotas(client, inodes, self.opened)
+        self.sender = Sender(self._storing, inodes, self._copies, options, self._may_edit)
+        obstacle = partial(client.obstacle, min(options.patience, ClientOptions().patience))
+        self.write_back = WriteBack(options.writes_back, inodes, self._copies, obstacle, warn)
+        self.space = Space(client, inodes, self.opened, self._copies, self.write_back, options.replication)
+        self.cache = FolderCache(watched_names_of(client, inodes.root.name), inodes)
+        self._small = SmallFiles(client, inodes, self.cache)
+        self._leaving: list[str] = []  # see names_leaving
         self._user: Principal | None = None
+        self.on_created: Callable[[Inode], None] = lambda inode: None
 
     async def check_writable(self, name: str) -> None:
         """Raises EACCES if the user may not write this name.  The cluster would refuse only the ``close``, whose errors
         many programs ignore.
         """
         if self._user is None or not self._user.may(Right.WRITE, name):
-            access = await self._client.users.whoami()
-            self._user = Principal.of(access) if access.protected else Principal(ADMIN)
-            if not (self._user.may(Right.WRITE, name) or self._user.uses_tags):
+            user = await self._load_user()
+            if not (user.may(Right.WRITE, name) or user.uses_tags):
                 raise refusal(errno.EACCES)
+
+    async def surely_may(self, right: Right, name: str) -> bool:
+        """Whether the user has a right on a name, as far as was last heard, and whatever tags it has."""
+        if self._user is None:
+            await self._load_user()
+        return self._user is not None and self._user.may(right, name) and not self._user.uses_tags
+
+    async def _load_user(self) -> Principal:
+        access = await self._client.users.whoami()
+        self._user = Principal.of(access) if access.protected else Principal(ADMIN)
+        return self._user
 
     def _may_edit(self, name: str) -> bool:
         """Whether the user may edit a stored file.  That takes the right to read it, as a copy does."""
@@ -237,7 +152,7 @@ class Files:
             await self.check_writable(inode.name)
         if inode in self.opened and self.opened[inode].error:
             raise refusal(errno.ESTALE)
-        if not (is_fresh or inode.is_dirty or inode.is_removed):
+        if not (is_fresh or inode.is_dirty or inode.is_removed or (not writes and await self._small.may_open(inode))):
             reader = await self._check(inode)
 
         file = self.opened.setdefault(inode, OpenFile(inode, inode.size, self._inodes.reactor.seconds()))
@@ -251,6 +166,7 @@ class Files:
             file.is_appended = bool(flags & os.O_APPEND) and not flags & os.O_EXCL
             self._copy(file)
             inode.is_dirty = True
+            file.fence = FENCE.get()
             file.pace = Pace(self._inodes.reactor.seconds(), is_from_start=True)
         return handle
 
@@ -263,6 +179,17 @@ class Files:
             file.writers = set()
             file.drafters = set()  # or the store would wait for their close
             file.thread = None
+
+    async def follow_name(self, file: OpenFile) -> None:
+        """Let a file that was just opened for writing become what its name has now.
+
+        Samba opens files through /proc, where the kernel cannot look the name up after ESTALE.  It would write to a
+        version that is gone, and hear of that only at its ``close``.
+        """
+        if await self.refresh(file):
+            self._inodes.make_current(file.inode)
+        else:
+            file.is_nameless = True
 
     async def _check(self, inode: Inode) -> RemoteFile | None:
         asked_at = self._inodes.reactor.seconds()
@@ -277,27 +204,72 @@ class Files:
         inode.is_outdated = True
         raise refusal(errno.ESTALE)
 
+    async def refresh(self, file: OpenFile, only_if_empty: bool = False) -> bool:
+        """Let an open file become the version that has its name now, as a lock demands.  Returns False if there is
+        none.  Changes of an older version are stored first, which fails unless they are appends.
+
+        :param only_if_empty: do nothing unless that version is empty.
+        """
+        inode = file.inode
+        await self._outlast_delete(inode)
+        while not file.error:
+            async with self._inodes.locked(inode.dentry):
+                try:
+                    info = await self._client.stat(inode.name)
+                except FileNotFound:
+                    return inode.is_dirty
+                if type_of(info.properties or Properties()) != modes.S_IFREG:
+                    return False
+                if info.file_id == inode.version or (only_if_empty and info.size):
+                    return True
+                if file.is_blank or not inode.is_dirty:
+                    await self._adopt(file, info)
+                    return True
+            await self.store(file, StoreReason.UNASKED)
+        raise refusal(file.error)
+
+    async def _adopt(self, file: OpenFile, info: FileInfo) -> None:
+        inode = file.inode
+        await self._discard(file)
+        self._inodes.update(inode, info)
+        self._inodes.invalidate(inode, 0)
+        inode.is_dirty = inode.is_draft = file.is_emptied = False
+        inode.edited_at = file.checked_at = self._inodes.reactor.seconds()
+        file.stored = info.size
+        file.is_appended = True
+        file.is_nameless = False
+        file.writers = set()
+        file.drafters = set()
+        file.thread = file.pace = None
+        file.early_from = file.fence = 0
+
     async def read(self, handle: Handle, offset: int, length: int) -> bytes:
         file = handle.file
         file.inode.cache(offset + length)
+        self.write_back.note_read(file.inode)
         if file.copy is None and not file.error:
             return await self._read_stored(handle, offset, length)
-        async with self._inodes.locked(file.inode.dentry):
-            if file.error:
-                raise refusal(file.error)
-            if file.copy is None:
-                return await self._read_stored(handle, offset, length)
 
-            def read_missing(missing: StoredRange) -> Awaitable[bytes]:
-                return self._read_stored(handle, missing.offset, missing.end - missing.start, missing.file)
+        def read_missing(missing: StoredRange) -> Awaitable[bytes]:
+            return self._read_stored(handle, missing.offset, missing.end - missing.start, missing.file)
 
-            return await _read_copy(file.copy, offset, offset + length, read_missing)
+        while True:
+            async with self._inodes.locked(file.inode.dentry):
+                if file.error:
+                    raise refusal(file.error)
+                if file.copy is None:
+                    return await self._read_stored(handle, offset, length)
+                if not file.copy.is_freed_within(offset, offset + length) or file.inode.is_removed:
+                    return await read_copy(file.copy, offset, offset + length, read_missing)
+            await self.store(file, StoreReason.UNASKED)  # the cluster lets nobody read an unfinished upload
 
     async def _read_stored(self, handle: Handle, offset: int, length: int, other: FileInfo | None = None) -> bytes:
         """Read from the stored version of the handle's file, or from an ``other`` file that was copied into it."""
         inode = handle.file.inode
         if not (other or inode.version):
             return b""
+        if not other and (content := await self._small.take(inode.version, offset + length)) is not None:
+            return content[offset : offset + length]
         async with Holding(self._inodes.reactor, handle.lock.acquire(), handle.lock.release):
             reader = await self._reader_of(handle, other)
             reader.seek(offset)
@@ -307,7 +279,7 @@ class Files:
         """The handle's reader, for its own or an ``other`` file.  The caller holds the handle's lock."""
         inode = handle.file.inode
         if handle.reader is None or handle.reader.info.file_id != (other.file_id if other else inode.version):
-            handle.reader = await self._reader(self._client, inode, other)
+            handle.reader = await self.sender.reader(self._client, inode, other)
         return handle.reader
 
     def hole_bytes(self, inode: Inode) -> int:
@@ -339,16 +311,43 @@ class Files:
                 raise refusal(errno.ENXIO)
             return found
 
-    async def _reader(self, client: Client, inode: Inode, other: FileInfo | None = None) -> RemoteFile:
-        client = inode.view.client if inode.view else client
-        return await client.reopen((other or await self._info(client, inode), DOWNLOAD_PARALLEL, None, 0))
-
-    async def _info(self, client: Client, inode: Inode) -> FileInfo:
-        if inode.info is None or inode.info.file_id != inode.version:
-            inode.info = await client.stat(file_id=inode.version)
-        return inode.info
-
     # ---- changing --------------------------------------------------------------------------
+
+    def must_store(self, file: OpenFile, offset: int | None, length: int) -> bool:
+        """Whether a file should be stored as a draft before a write.  An ``offset`` of None appends."""
+        if file.copy is None or file.inode.is_removed:
+            return False
+        early = file.early
+        if early and offset is not None and early.has_taken(offset, offset + length) and early.is_worth_storing:
+            return True
+        waiting = file.copy.changed_length - (early.front - early.start if early else 0)
+        is_much = waiting > MAX_WAITING or (waiting > MIN_WAITING and waiting + length > self._copies.room())
+        return is_much and file.inode.is_dirty and (file.is_appended or self._may_edit(file.inode.name))
+
+    async def admit_write(self, file: OpenFile, offset: int | None, length: int) -> None:
+        """Wait until the cluster has caught up with the writer.  Raises ENOSPC or EDQUOT if the write does not fit."""
+        inode = file.inode
+        if inode.size + length > MAX_SIZE:  # an early upload needs the name
+            await self._outlast_delete(inode)
+        if self.must_store(file, offset, length) and await self.until_stopped(self._storing.takes_drafts(inode.name)):
+            await self.store(file, StoreReason.UNASKED)
+        if file.early is not None and file.early.is_behind(self._copies.room()):
+            await self._catch_up(file, file.early)
+
+        while True:
+            size = max(inode.size, (inode.size if offset is None else offset) + length)
+            try:
+                return await self.space.admit(inode, size, length)
+            except OSError as error:
+                # Chunks that are under way hold local space, and the leader counts them once more.
+                if error.errno != errno.ENOSPC or file.early is None or not file.early.is_busy:
+                    raise
+                await self._catch_up(file, file.early)
+
+    async def _catch_up(self, file: OpenFile, early: EarlyUpload) -> None:
+        await self.until_stopped(early.progress())
+        async with self._changing(file):
+            await self._free_front(file)
 
     async def write(self, file: OpenFile, offset: int | None, data: memoryview, thread: int, is_direct: bool) -> None:
         """Write bytes into the file's local copy.
@@ -359,62 +358,67 @@ class Files:
         if (offset or 0) + len(data) > MAX_FILE_SIZE:
             raise refusal(errno.EFBIG)
         async with self._changing(file):
-            if file.early and file.early.result.called:
-                outcome = await file.early.result
-                if isinstance(outcome, NoSpace):
-                    raise outcome
-
-            copy = self._copy(file)
             inode = file.inode
-            file.is_appended &= offset is None
-            offset = copy.size if offset is None else offset
-            await self._prepare(file, offset)
+            start = self._copy(file).size if offset is None else offset
+            end = start + len(data)
+            await self._prepare(file, start, end, appends=offset is None)
             await self._limit_ranges(file)
-            await copy.write(offset, data)
-            self._modified(file, thread).wrote(offset, offset + len(data))
+            await self._copy(file).write(start, data)
+            self._modified(file, thread).wrote(start, end)
 
             if not is_direct:
-                inode.cache(offset + len(data))
-            elif offset < inode.cached:
-                self._inodes.invalidate(inode, offset)
-            if file.early is not None:
-                file.early.source.grown.open()
-            elif file.is_sequential and not (file.stored or file.is_appended or inode.is_removed):
-                if copy.size > (self.options.chunk_size or CHUNK_SIZE):
-                    self._begin_early(file)
+                inode.cache(end)
+            elif start < inode.cached:
+                self._inodes.invalidate(inode, start)
+            if file.early is None:
+                self.sender.begin_early(file, end)
+            await self._free_front(file)
 
     async def truncate(self, file: OpenFile, size: int, thread: int) -> None:
+        """Set a file's size.  What it gains is a hole, so it need not fit as long as anything does."""
         if size > MAX_FILE_SIZE:
             raise refusal(errno.EFBIG)
-        await self.quotas.admit(file.inode, size)
+        if size < file.inode.size and self.write_back.has(file):  # or the closed state would never be stored
+            await self.write_back.store_all()
+        await self.space.check_free(file.inode, int(size > file.inode.size))
+        await self.space.admit(file.inode, size)
         async with self._changing(file):
-            file.is_appended = False
             if size:
-                await self._prepare(file, size)
+                await self._prepare(file, size, MAX_FILE_SIZE)
                 await self._copy(file).truncate(size)
             else:
+                file.is_appended = False
                 await self._discard(file)
-                file.stored = file.inode.holes = 0
-                file.is_sequential = True
+                file.stored = file.inode.holes = file.early_from = 0
+            is_new = file.is_nameless and not size
             self._modified(file, thread)
+            if is_new:
+                self._make_anew(file.inode)
+
+    def _make_anew(self, inode: Inode) -> None:
+        """Let an emptied file whose name is gone be stored as a new one."""
+        inode.version = inode.replaced_size = 0
+        self._inodes.make_current(inode)
+        self._inodes.names_changed(inode.dentry.parent or self._inodes.root)
 
     async def allocate(self, file: OpenFile, start: int, end: int, grows: bool, clears: bool, thread: int) -> None:
-        """Do what ``fallocate`` asks for a range.  No space is set aside, because each write takes new space.
+        """Do what ``fallocate`` asks for a range.  What it adds to the file must fit now.  But no space is set aside,
+        because each write takes new space.
 
         :param grows: the file is to reach the range's end.
         :param clears: the range is to be a hole.
         """
         if grows and end > MAX_FILE_SIZE:
             raise refusal(errno.EFBIG)
+        if not clears:
+            await self.space.check_free(file.inode, max(0, end - max(start, file.inode.size)))
         if grows and end > file.inode.size:
             await self.truncate(file, end, thread)
         if not clears or start >= file.inode.size:
             return
-        await self.quotas.admit(file.inode, file.inode.size)
+        await self.space.admit(file.inode, file.inode.size)
         async with self._changing(file):
-            file.is_appended = file.is_sequential = False
-            await self._cancel_early(file)
-            await self._prepare(file, start)
+            await self._prepare(file, start, end)
             await self._limit_ranges(file)
             await self._copy(file).punch(start, min(end, file.inode.size))
             self._modified(file, thread)
@@ -428,6 +432,7 @@ class Files:
         written file gets.  The kernel then reads and writes the bytes.
         """
         origin = source.file.inode
+        self.write_back.note_read(origin)
         file = target.for_change()
         length = min(length, origin.size - offset, MAX_COPIED)
         is_crowded = file.copy is not None and len(file.copy.stored) >= MAX_RANGES
@@ -440,36 +445,32 @@ class Files:
         try:
             info = await self._client.stat(origin.name)
             is_stored = info.file_id == origin.version and offset + length <= info.size
-            copies = self._replication(file.inode)
+            copies = self.sender.replication(file.inode)
             may_share = is_stored and await self._client.may_share(info, offset, length, file.inode.name, copies)
         except FileNotFound, FileGone, Forbidden:
             raise refusal(errno.EOPNOTSUPP) from None
         if not may_share or origin.is_dirty:
             raise refusal(errno.EOPNOTSUPP)
 
-        await self.quotas.admit(file.inode, max(file.inode.size, start + length))
+        await self.space.admit(file.inode, max(file.inode.size, start + length))
         async with self._changing(file):
-            file.is_appended = file.is_sequential = False
-            await self._cancel_early(file)
+            await self._clear_early(file, start, start + length)
+            file.is_appended = False
             await self._copy(file).share(start, start + length, info, offset)
             self._modified(file, thread).wrote(start, start + length)
         return length
 
     def _copy(self, file: OpenFile) -> LocalCopy:
-        if file.copy is None:
-            file.copy = LocalCopy(self._copies, file.inode.name, file.stored)
-        return file.copy
+        return file.local_copy(self._copies)
 
-    async def _prepare(self, file: OpenFile, offset: int) -> None:
-        """Prepare the local copy for a change at ``offset``.  A small file is fetched, since it will be sent whole.  So
+    async def _prepare(self, file: OpenFile, offset: int, end: int, appends: bool = False) -> None:
+        """Prepare for a change from ``offset`` to ``end``.  A small file is fetched, since it will be sent whole.  So
         is a removed one, which the cluster keeps only for a while.
         """
-        copy = self._copy(file)
-        if abs(offset - copy.size) > TAIL_BYTES or (file.early is not None and offset <= file.early.source.taken):
-            file.is_sequential = False
-            await self._cancel_early(file)
+        await self._clear_early(file, offset, end)
+        file.is_appended &= appends
         if offset < file.stored and (file.stored <= MAX_UNSHARED or file.inode.is_removed):
-            await self._fetch(self._client, file, 0, file.stored)
+            await self.sender.fetch(self._client, file, 0, file.stored)
 
     def is_crowded(self, file: OpenFile) -> bool:
         """Whether a file has so many ranges, all of them long, that it should be stored before its next change."""
@@ -482,45 +483,21 @@ class Files:
         copy = self._copy(file)
         if len(copy.stored) >= MAX_RANGES:
             shortest = min(copy.stored, key=lambda each: each.end - each.start)
-            await self._fetch(self._client, file, shortest.start, shortest.end)
+            await self.sender.fetch(self._client, file, shortest.start, shortest.end)
             copy.unshare(shortest.start, shortest.end)
-
-    async def _fetch_all(self, client: Client, file: OpenFile) -> None:
-        await self._fetch(client, file, 0, self._copy(file).size)
-
-    async def _fetch(self, client: Client, file: OpenFile, start: int, end: int) -> None:
-        """Fetch what the local copy lacks between ``start`` and ``end``."""
-        copy = self._copy(file)
-        at = 0
-
-        async def fill(data: bytearray) -> None:
-            nonlocal at
-            await copy.fill(at, memoryview(data))
-            at += len(data)
-
-        for missing in copy.missing(start, end):
-            at = missing.start
-            shift = missing.offset - missing.start
-            reader = await self._reader(client, file.inode, missing.file)
-            while at < missing.end:
-                data_at = min(await reader.seek_data(at + shift) - shift, missing.end)
-                if data_at > at:
-                    await copy.fill_hole(at, data_at)
-                    at = data_at
-                else:
-                    data_end = min(await reader.seek_hole(at + shift) - shift, missing.end)
-                    await reader.stream(fill, at + shift, data_end - at)
-        if start == 0 and not copy.missing(end):
-            await copy.mark_whole()
 
     def _modified(self, file: OpenFile, thread: int) -> Pace:
         """Note a change of a file, and return the file's pace."""
         if not file.inode.is_dirty:
             file.inode.replaced_size = file.inode.size
+            file.fence = 0
+        file.fence = file.fence or FENCE.get()
         file.inode.size = self._copy(file).size
         file.inode.is_dirty = True
-        file.is_emptied = False
+        file.is_emptied = file.is_nameless = False
         self._inodes.edited(file.inode, modified=True)
+        if file.early is not None:
+            file.early.follow()
         if thread != file.thread and thread not in file.writers:
             file.thread = thread
             file.writers.add(process_of(thread) if thread and len(file.writers) < MAX_WRITERS else UNKNOWN)
@@ -540,9 +517,13 @@ class Files:
                 raise refusal(file.error)
             try:
                 yield
+            except LocalDiskFull:
+                raise
             except Exception as error:
                 is_refused = isinstance(error, DFSError) and getattr(error, "errno", 0) in PASSED_ON
-                if isinstance(error, Unavailable) and file.is_appended:
+                if file.is_freed and file.early is not None and file.early.failure is not None:
+                    await self._fail(file, error)
+                elif isinstance(error, Unavailable) and file.is_appended:
                     await self._give_up_append(file, error)
                 elif (isinstance(error, Unavailable) and may_retry) or (is_refused and not is_asked):
                     raise
@@ -568,11 +549,12 @@ class Files:
         reason = getattr(error, "message", str(error))
         if isinstance(error, PreconditionFailed | FileExists | FileNotFound | FileGone):
             file.error = errno.ESTALE
-            reason = "it was changed elsewhere meanwhile"
-            if file.inode.is_dirty and not file.is_appended:
+            reason = error.message if isinstance(error, Fenced) else "it was changed elsewhere meanwhile"
+            missing = sum(each.length for each in self._copy(file).missing())
+            if file.inode.is_dirty and not (file.is_appended or file.is_freed) and missing <= self._copies.room() // 2:
                 # The user's changes are of little use without the version that they were made to.
                 with suppress(DFSError, DiskError, OSError):  # then the warning says which bytes the copy has
-                    await self._fetch_all(self._client, file)
+                    await self.sender.fetch_all(self._client, file)
         file.inode.version = file.inode.holes = 0
         file.inode.is_outdated = True
         await self._leave_copy(file, reason)
@@ -584,13 +566,15 @@ class Files:
         was_dirty = inode.is_dirty
         inode.is_dirty = False
         file.pace = None
-        await self._cancel_early(file)
+        await self.sender.cancel_early(file)
         missing = sum(each.end - each.start for each in copy.missing())
         if was_dirty and copy.size > missing and not inode.is_removed:
             file.copy = None
             which = f" from offset {missing} on" if missing else ""
             if copy.has_list:
                 which = f" in the changed ranges (see the {RANGES} file beside the copy)"
+            if copy.is_freed:
+                which = f" from offset {copy.freed.start} to {copy.freed.stop} are lost, and the other written ones"
             try:
                 where = f"; its bytes{which} are in {await copy.keep()}"
             except (DiskError, OSError) as failure:
@@ -609,39 +593,70 @@ class Files:
             return
         authors = file.authors
         is_writer = not authors or UNKNOWN in authors or thread in authors
-        if file.error or (not file.is_emptied and (is_writer or process_of(thread) in (UNKNOWN, *authors))):
+        if not file.error and (file.is_emptied or not (is_writer or process_of(thread) in (UNKNOWN, *authors))):
+            return
+        if handle.losses == file.losses and self._put_off(file):
+            await self.write_back.wait_for_room(is_patient=True)
+        else:
             await self.sync(handle, StoreReason.CLOSED)
 
     async def sync(self, handle: Handle, reason: StoreReason = StoreReason.SYNCED) -> None:
         """Store the file, as for ``fsync``.  Each handle gets EIO once for appends that were given up, whoever tried to
-        store them.
+        store them.  So does the first ``fsync`` after a failed late store of that name.
         """
+        inode = handle.file.inode
         try:
             await self.store(handle.file, reason, may_retry=reason is not StoreReason.CLOSED)
             if handle.losses != handle.file.losses:
                 raise refusal(errno.EIO)
         finally:
             handle.losses = handle.file.losses
+            has_failed = reason is StoreReason.SYNCED and self.write_back.take_failure(inode.name)
+        if has_failed:
+            raise refusal(errno.EIO)
 
     async def release(self, handle: Handle) -> None:
         """Release a handle after its last ``close`` or ``munmap``.  No program hears of an error here."""
-        file = handle.file
-        if handle.reader is not None:
-            handle.reader.close()
-        file.handles.remove(handle)
-        file.inode.readers -= handle.reads
+        file = self._remove(handle)
         others_write = any(each.writes for each in file.handles)
         will_be_closed = others_write and file.authors and UNKNOWN not in file.authors
         try:
-            if not file.handles or (handle.writes and not will_be_closed):
+            if (not file.handles or (handle.writes and not will_be_closed)) and not self._put_off(file):
                 await self.store(file, StoreReason.CLOSED, may_retry=others_write)
         finally:
-            if not file.handles and self.opened.get(file.inode) is file:
-                del self.opened[file.inode]
-                await self._discard(file)
+            await self._drop_if_unused(file)
+
+    def release_idle(self, handle: Handle) -> None:
+        """Like :meth:`release`, for a handle that ``is_idle``."""
+        file = self._remove(handle)
+        if self._is_unused(file):
+            del self.opened[file.inode]
+
+    def _remove(self, handle: Handle) -> OpenFile:
+        if handle.reader is not None:
+            handle.reader.close()
+        handle.file.handles.remove(handle)
+        handle.file.inode.readers -= handle.reads
+        return handle.file
+
+    def _is_unused(self, file: OpenFile) -> bool:
+        return not (file.handles or self.write_back.has(file)) and self.opened.get(file.inode) is file
+
+    async def _drop_if_unused(self, file: OpenFile) -> None:
+        if self._is_unused(file):
+            del self.opened[file.inode]
+            await self._discard(file)
 
     async def store(self, file: OpenFile, reason: StoreReason, may_retry: bool = True) -> None:
         """Store a file.  When this returns, the cluster has acknowledged all changes, or the file was removed."""
+        inode = file.inode
+        replaces = inode.is_dirty and not file.is_appended and self.write_back.replaces_read(inode)
+        if replaces or reason is StoreReason.SYNCED or (self.write_back.has(file) and not inode.is_removed):
+            await self.write_back.store_all(is_patient=True)
+        await self._outlast_delete(inode)
+        await self._store_now(file, reason, may_retry)
+
+    async def _store_now(self, file: OpenFile, reason: StoreReason, may_retry: bool) -> None:
         inode = file.inode
         ends_draft = reason is StoreReason.CLOSED and file.drafters
         if not (inode.is_dirty or file.error or inode.dentry.lock.locked or ends_draft):
@@ -659,8 +674,12 @@ class Files:
         inode = file.inode
         copy = self._copy(file)
         changers = file.changers
-        inode.is_draft = await self._until_stopped(self._send(file, reason))
+        is_new = not inode.version
+        inode.is_draft = await self.until_stopped(self._send(file, reason))
+        self.write_back.take_failure(inode.name)  # an earlier one is made good
 
+        if is_new and inode.dentry.parent is not None and not self.write_back.has(file):  # the cluster has a new name
+            self._inodes.names_changed(inode.dentry.parent)
         inode.is_dirty = False
         inode.edited_at = self._inodes.reactor.seconds()
         file.stored = inode.size
@@ -671,11 +690,22 @@ class Files:
         file.writers = set()
         file.thread = None
         file.pace = None
-        if copy.missing() or file.is_appended:
+        file.early_from = file.fence = 0
+        if is_new:
+            self.on_created(inode)
+        if copy.missing() or copy.is_freed or file.is_appended or not self._may_keep(file):
             await self._discard(file)
+            if not file.is_appended:
+                with suppress(DFSError):  # the file is stored all the same, and its next read asks again
+                    await self.until_stopped(self.sender.info(self._client, inode))
         else:
             await copy.mark_stored()
         file.is_appended = True
+
+    def _may_keep(self, file: OpenFile) -> bool:
+        """Whether the local copy of a file that was just stored stays, so that reads and edits need not fetch."""
+        length = file.inode.size - file.inode.holes
+        return length <= MAX_UNSHARED or self._copies.may_keep(length) or not self._may_edit(file.inode.name)
 
     async def _close_draft(self, file: OpenFile) -> None:
         """Make the stored draft an ordinary version.  Its bytes are safe, so the program hears of no failure, and does
@@ -685,11 +715,11 @@ class Files:
         file.drafters = set()
         inode.is_draft = False
         try:
-            await self._until_stopped(self._client.close_draft(inode.name, inode.version))
+            await self.until_stopped(self._client.close_draft(inode.name, inode.version))
         except DFSError as error:
             self._warn(f"{inode.name!r} is stored, but stays a draft for up to an hour: {error.message}")
 
-    async def _until_stopped[T](self, work: Coroutine[Any, Any, T]) -> T:
+    async def until_stopped[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a call that waits for the cluster, so that :meth:`give_up` can end it."""
         running = Deferred.fromCoroutine(work)
         self._stores.add(running)
@@ -713,11 +743,15 @@ class Files:
         if not (file.is_appended or self._may_edit(file.inode.name)):
             return False
         try:
-            with suppress(FileNotFound, Forbidden):
-                await self._client.stat(file.inode.name)
+            await self._check_answers(file.inode.name)
             return await self._client.takes_drafts(file.inode.name)
         except Unavailable:
             return False
+
+    async def _check_answers(self, name: str) -> None:
+        """Raises Unavailable if the cluster is away, much sooner than a store would."""
+        with suppress(FileNotFound, Forbidden):
+            await self._client.stat(name)
 
     async def store_unasked(self, file: OpenFile) -> None:
         """Store a file's changes as a draft.  If the cluster refuses it for now, the user is told once."""
@@ -741,18 +775,21 @@ class Files:
 
     async def _send(self, file: OpenFile, reason: StoreReason) -> bool:
         """Send the changes.  Returns whether they were stored as a draft."""
-        inode = file.inode
-        early = file.early
+        await self.sender.drop_spoiled_early(file)
+        if (early := file.early) is not None:
+            early.follow()
+            is_whole = not early.is_part and early.front == self._copy(file).size
+            if is_whole or early.is_part or (early.is_worth_storing and self._may_edit(early.name)):
+                await self.sender.finish_early(file, early)
+                return True
+            await self.sender.cancel_early(file)
+
         if file.is_appended:
-            await self._append(file, file.draft(reason))
+            await self.sender.append(file, file.draft(reason))
         elif self._is_edit(file):
-            await self._cancel_early(file)
-            await self._edit(file, file.draft(reason))
-        elif early is not None and early.name == inode.name and not early.result.called:
-            await self._finish_early(file, early)
-            return True
+            await self.sender.edit(file, file.draft(reason))
         else:
-            await self._replace(file, file.draft(reason))
+            await self.sender.replace(file, file.draft(reason))
         return reason is not StoreReason.CLOSED
 
     def _is_edit(self, file: OpenFile) -> bool:
@@ -763,150 +800,120 @@ class Files:
         has_holes = any((each.file or file.inode).holes for each in copy.stored) or bool(copy.holes())
         return has_holes or sum(each.length for each in copy.stored) > MAX_UNSHARED
 
-    async def _finish_early(self, file: OpenFile, early: EarlyUpload) -> None:
-        early.source.end(self._copy(file).size)
-        file.early = None
-        if isinstance(result := await early.result, Exception):
-            raise result
-        self._replaced(file.inode, result)
+    # ---- write-back ------------------------------------------------------------------------
 
-    async def _replace(self, file: OpenFile, draft: Draft | None) -> None:
-        await self._cancel_early(file)  # its folder was renamed, or it failed some time ago
-        await self._fetch_all(self._storing, file)
-        source = await self._source(file, 0, self._copy(file).size)
-        self._replaced(file.inode, await self._upload(file.inode, source, draft))
+    def _put_off(self, file: OpenFile) -> bool:
+        """Leave the store of a closed file to write-back, if that takes it.  Returns whether it has."""
+        inode = file.inode
+        if not inode.is_dirty or inode.is_removed or file.error:
+            return False
+        if file.pace is None and not file.is_emptied and self.write_back.has(file):  # unchanged since its last close
+            return True
+        is_plain = not (file.is_appended or file.early or file.drafters or inode.dentry.was_locked)
+        if not (self.write_back.takes_changes and is_plain and inode.size <= MAX_SIZE) or self._copy(file).missing():
+            return False
 
-    def _replaced(self, inode: Inode, result: UploadResult) -> None:
-        inode.version = result.file_id
-        inode.holes = 0
-        inode.properties = self._properties(inode)
+        async def store() -> None:
+            is_rewritten = file.pace is not None
+            is_redirected = is_rewritten and not change.size and inode.size  # by a shell, for `command > file`
+            if not is_redirected:
+                await self._store_now(file, StoreReason.UNASKED if is_rewritten else StoreReason.CLOSED, is_rewritten)
 
-    async def _append(self, file: OpenFile, draft: Draft | None) -> None:
-        """Store the new bytes as an append.  The bytes go to whatever regular file has the name now, and the inode
-        becomes that file.
+        file.pace = None
+        if (folder := inode.dentry.parent) is not None:
+            self.write_back.take_over(inode, folder, inode.dentry.part)
+        change = Change(Kind.FILE, file, inode, store, partial(self._end_late_store, file), inode.size)
+        change.destroys = self.write_back.replaces_read(inode)
+        self.write_back.add(change)
+        return True
+
+    async def _outlast_delete(self, inode: Inode) -> None:
+        """Wait until the cluster has deleted the file that had a new file's name before."""
+        folder = inode.dentry.parent
+        if folder is not None and inode.dentry.part in folder.leaving and not inode.is_removed:
+            await self.write_back.store_all(is_patient=True)
+
+    async def _end_late_store(self, file: OpenFile, error: Exception | None) -> None:
+        if isinstance(error, GivenUp):
+            async with self._inodes.locked(file.inode.dentry):
+                if file.inode.is_dirty and not file.inode.is_removed:
+                    await self._fail(file, error)
+        if error is not None:
+            self.on_created(file.inode)
+        if file.inode.is_removed or not file.inode.is_dirty:  # otherwise its release is about to store it
+            await self._drop_if_unused(file)
+
+    # ---- the early upload ------------------------------------------------------------------
+
+    async def _free_front(self, file: OpenFile) -> None:
+        """Free what the early upload has sent, once that is much.  To read or change it then takes a draft and an edit,
+        so a user who may not edit keeps it all.
         """
-        inode = file.inode
-        client = self._storing
-        if self._inodes.reactor.seconds() - file.checked_at > CACHE_SECONDS:
-            with suppress(FileNotFound):
-                if type_of((await client.stat(inode.name)).properties or Properties()) != modes.S_IFREG:
-                    raise PreconditionFailed(f"{inode.name!r} is no longer a regular file")
-        await self._upload(inode, await self._source(file, file.stored, self._copy(file).size), draft, True)
-        size = inode.size
-        try:
-            self._inodes.update(inode, await client.stat(inode.name))
-        except DFSError:  # the bytes are stored all the same
-            inode.size = file.stored
-            inode.is_outdated = True
-        if inode.cached or inode.size != size:  # others may have written too
-            self._inodes.invalidate(inode, 0)
-
-    async def _edit(self, file: OpenFile, draft: Draft | None) -> None:
-        inode = file.inode
-        copy = self._copy(file)
-        client = self._storing
-        readers: dict[int, RemoteFile] = {}
-
-        async def read_missing(missing: StoredRange) -> bytes:
-            file_id = missing.file.file_id if missing.file else inode.version
-            if file_id not in readers:
-                readers[file_id] = await self._reader(client, inode, missing.file)
-            return await readers[file_id].read_range(missing.offset, missing.end - missing.start)
-
-        read = partial(_read_copy, copy, read_missing=read_missing)
-
-        async def stream(start: int, end: int) -> AsyncIterator[bytes]:
-            for offset in range(start, end, CHUNK_SIZE):
-                file.check_wanted()
-                yield await read(offset, min(end, offset + CHUNK_SIZE))
-
-        async def source(start: int, end: int) -> Uploadable:
-            file.check_wanted()
-            if end - start > MAX_SLICE and not copy.missing(start, end):
-                return await self._source(file, start, end)
-            return await read(start, end) if end - start <= CHUNK_SIZE else stream(start, end)
-
-        shared = [
-            Shared(each.start, each.end, each.file or await self._info(client, inode), each.offset)
-            for each in copy.stored
-            if not each.is_hole
-        ]
-        properties = self._properties(inode)
-        options = self._replication(inode), self.options.chunk_size
-        edit = Edit(inode.name, inode.version, copy.size, shared, source, properties, *options)
-        info = await client.store_edit(evolve(edit, holes=copy.holes(), draft=draft))
-        inode.properties = properties
-        self._inodes.update(inode, info)
-
-    async def _source(self, file: OpenFile, start: int, end: int) -> bytes | CopySource:
-        copy = self._copy(file)
-        if end - start <= MAX_IN_MEMORY:
-            return await copy.read(start, end - start)
-        source = CopySource(copy, start, self.options.chunk_size, file.check_wanted)
-        source.end(end)
-        return source
-
-    async def _upload(
-        self, inode: Inode, source: bytes | CopySource, draft: Draft | None, append: bool = False
-    ) -> UploadResult:
-        properties = LateProperties(self._properties(inode), lambda _: self._properties(inode))
-        return await self._storing.upload(
-            source,
-            inode.name,
-            replication=self._replication(inode),
-            chunk_size=self.options.chunk_size,
-            append=append,
-            if_version=None if append else inode.version or None,
-            properties=properties,
-            draft=draft,
-        )
-
-    def _properties(self, inode: Inode) -> Properties:
-        return evolve(for_other_bytes(inode.properties).changed({S3_TIME: None}), modified_ns=inode.modified_ns)
-
-    def _replication(self, inode: Inode) -> int | None:
-        """The number of copies to store a file with: those that its writer asked for, or else the mount's option."""
-        info = inode.info
-        is_own = info is not None and not follows_policy(info.replication, info.spec)
-        return info.replication if info and is_own else self.options.replication
-
-    def _begin_early(self, file: OpenFile) -> None:
-        """Begin to upload a file that is being written.  It is a draft, because an ``fsync`` may end it."""
-        source = CopySource(self._copy(file), 0, self.options.chunk_size, file.check_wanted)
-
-        async def upload() -> UploadResult | Exception:
-            try:
-                return await self._upload(file.inode, source, file.draft(StoreReason.SYNCED))
-            except (DFSError, CancelledError) as error:
-                return error
-
-        file.early = EarlyUpload(file.inode.name, source, Deferred.fromCoroutine(upload()))
-
-    async def _cancel_early(self, file: OpenFile) -> None:
         early = file.early
-        file.early = None
-        if early is not None:
-            early.result.cancel()
-            await early.result
+        if early is None or file.pace is None or early.failure is not None:
+            return
+        copy = self._copy(file)
+        if early.sent == max(early.start, copy.freed.stop):
+            return
+        is_much = copy.is_freed or not self._copies.may_keep(early.sent - early.start)
+        has_name = early.name == file.inode.name and not file.inode.is_removed
+        is_leaving = any(_is_within(early.name, name) for name in self._leaving)
+        if is_much and has_name and not is_leaving and self._may_edit(early.name):
+            await copy.free(early.start, early.sent)
+            if copy.is_freed:
+                file.pace.freed(self._inodes.reactor.seconds())
+
+    async def _clear_early(self, file: OpenFile, start: int, end: int) -> None:
+        """Get the early upload out of the way of a change from ``start`` to ``end``."""
+        await self.sender.drop_spoiled_early(file)
+        if (early := file.early) is None:
+            return
+        is_first_under_lock = FENCE.get() and not file.fence  # the upload's commit would not check that lock
+        if not (early.has_taken(start, end) or is_first_under_lock):
+            early.hold(start, end)
+            return
+        if early.is_worth_storing and self._may_edit(early.name):
+            with suppress(Unwanted):
+                await self._store(file, StoreReason.UNASKED)
+        await self.sender.drop_spoiled_early(file)
+        if file.early is not None:
+            await self.sender.cancel_early(file)
+            if not is_first_under_lock:  # a program that goes back to a header will do so again
+                file.early_from = min(end, file.inode.size)
+
+    @asynccontextmanager
+    async def names_leaving(self, *names: str) -> AsyncIterator[None]:
+        """A context for the removal of files, or the rename of folders, whose names end in ``/``.
+
+        An upload is bound to its name.  So this first stores the open files whose early uploads should not be lost, and
+        meanwhile frees none of them.
+        """
+        self._leaving += names
+        try:
+            for file in list(self.opened.values()):
+                early = file.early
+                if early is None or not any(_is_within(early.name, name) for name in names):
+                    continue
+                if file.is_freed or (early.is_worth_storing and early.name not in names):
+                    await self._check_answers(early.name)
+                    try:
+                        await self.store(file, StoreReason.UNASKED)
+                    except OSError:
+                        if not file.error:  # otherwise its writer is told, and the name is free to go
+                            raise
+            yield
+        finally:
+            for name in names:
+                self._leaving.remove(name)
 
     async def _discard(self, file: OpenFile) -> None:
-        await self._cancel_early(file)
+        await self.sender.cancel_early(file)
         copy = file.copy
         file.copy = None
         if copy is not None:
             await copy.discard()
 
 
-async def _read_copy(
-    copy: LocalCopy, start: int, end: int, read_missing: Callable[[StoredRange], Awaitable[bytes]]
-) -> bytes:
-    """Read a range of a local copy.  What the copy lacks comes from ``read_missing``."""
-    pieces = []
-    for missing in copy.missing(start, end):
-        if start < missing.start:
-            pieces.append(await copy.read(start, missing.start - start))
-        pieces.append(await read_missing(missing))
-        start = missing.end
-    if start < end:
-        pieces.append(await copy.read(start, end - start))
-    return b"".join(pieces)
+def _is_within(name: str, place: str) -> bool:
+    """Whether a file has the name ``place``, or lies below that folder."""
+    return name.startswith(place) if place.endswith("/") else name == place

@@ -66,5 +66,8 @@ def _run(*arguments: str, **options: Any) -> None:
     except FileNotFoundError as error:
         raise LocalFileError(f"a mount needs the program {PROGRAM}", "install the package fuse3") from error
     if done.returncode:
-        hint = "a mount needs /dev/fuse and a folder that you may write to; in a container CAP_SYS_ADMIN too"
+        hint = (
+            "a mount needs /dev/fuse and a folder that you may write to, and in a container CAP_SYS_ADMIN;"
+            " Ubuntu's AppArmor allows only a few places, such as a folder below /mnt, /media or your home"
+        )
         raise LocalFileError(done.stderr.strip(), hint)

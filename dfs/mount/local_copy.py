@@ -1,4 +1,4 @@
-"""Keeps the bytes of a file that is being written in a local file, until they are stored (write-back).
+"""Keeps the bytes of a file that is being written in a local file, until they are stored.
 
 A write is in the local copy before it is answered, so a mount that is killed loses none.  Copies are not synced.
 
@@ -6,11 +6,15 @@ The copy of an edited file is sparse: what did not change stays in the cluster. 
 with RANGES at the end, tells the user which bytes it holds.  Each line has the offset and the length of one range.
 
 A hole is a range of zeros that is stored nowhere.  Growing a file makes one, and so does punching.
+
+The copy of a long file is *freed* where its upload has stored it (dfs.mount.early_upload).  Its name then ends in
+INCOMPLETE, because it has the size of the file and would pass for it.
 """
 
 import errno
 import fcntl
 import os
+import sys
 import tempfile
 import time
 from bisect import bisect_left, bisect_right
@@ -19,25 +23,28 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
-from zope.interface import implementer
-
-from dfs.client.upload.sources import FileBody, IResizableSource
+from dfs.disk.errors import DiskError, DiskFull
 from dfs.disk.real import KEEP_SIZE, PUNCH_HOLE, RealDisk, RealFile, fallocate
 from dfs.disk.sparse import BLOCK, ZEROS, write_sparse
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import CHUNK_SIZE
-from dfs.runtime.flow_switch import FlowSwitch
 from dfs.runtime.interfaces import IThreads
 
-TAIL_BYTES = 256 << 10
-"""Bytes at the end of a copy that its upload leaves for later, because programs often go back a little."""
-
 RANGES = ".ranges"
+INCOMPLETE = ".incomplete"
 
 MIN_HOLE = 4096  # fewer zeros are stored as bytes
 
 MAX_INLINE_BYTES = 128 << 10
 MAX_INLINE_SECONDS = 0.002
+
+MAX_RESERVE = 1 << 30  # bytes of the local disk that are left to other programs, or a twentieth of a smaller disk
+MAX_KEPT = 256 << 20  # bytes that a copy keeps although the cluster has them
+MEASURE_SECONDS = 1.0  # the free space is measured again after so long, and after so many written bytes
+MEASURE_BYTES = 1 << 20
+
+
+class LocalDiskFull(OSError):
+    """A write has not fitted on the local disk.  The copy is as good as before."""
 
 
 class CopyFolder:
@@ -52,6 +59,32 @@ class CopyFolder:
         self.threads = threads
         self.path = path
         self._is_quick = True
+        self._room = 0
+        self._written = 0  # since the room was measured
+        self._measured_at = -MEASURE_SECONDS
+
+    def room(self, wanted: int = 0) -> int:
+        """The bytes that copies may still take of the local disk.  Fewer than ``wanted`` are never an old figure."""
+        now = time.monotonic()
+        is_old = now - self._measured_at >= MEASURE_SECONDS or self._written >= MEASURE_BYTES
+        if is_old or self._room - self._written < wanted:
+            self._room = self._measure()
+            self._written = 0
+            self._measured_at = now
+        return max(0, self._room - self._written)
+
+    def _measure(self) -> int:
+        disk = os.statvfs(self.path)
+        if not disk.f_blocks:  # it does not tell its size
+            return sys.maxsize
+        return disk.f_bavail * disk.f_frsize - min(MAX_RESERVE, disk.f_blocks * disk.f_frsize // 20)
+
+    def may_keep(self, length: int) -> bool:
+        """Whether a copy may hold so many bytes that it could do without."""
+        return length <= min(MAX_KEPT, self.room() // 4)
+
+    def wrote(self, length: int) -> None:
+        self._written += length
 
     async def run[T](self, size: int, job: Callable[[], T]) -> T:
         return (
@@ -76,6 +109,11 @@ def abandoned(folder: str) -> list[str]:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             found.append(path)
     return found
+
+
+def _label(name: str) -> str:
+    """The beginning of the name of a file's copy."""
+    return name.replace("/", "%2F").encode()[-200:].decode(errors="ignore")
 
 
 class StoredRange(NamedTuple):
@@ -111,17 +149,57 @@ class LocalCopy:
     :ivar stored: the ranges that need not be sent, in order.
     :ivar file: None until the first change.
     :ivar has_list: the list of its ranges lies beside the file.
+    :ivar freed: the offsets of changed bytes that only an unfinished upload has.
     """
 
     def __init__(self, folder: CopyFolder, name: str, size: int) -> None:
-        self._folder = folder
+        self.folder = folder
         self._name = name
         self._descriptor = -1
         self.file: RealFile | None = None
         self.size = size
         self.stored = [StoredRange(0, size, None, 0, True)] if size else []
         self.has_list = False
+        self.freed = range(0)
         self._is_partial = bool(size)  # some bytes may be missing
+        self._stored_length = size  # of all ranges in ``stored``
+        self._can_punch = True
+
+    @property
+    def changed_length(self) -> int:
+        """The bytes that lie in no stored range."""
+        return self.size - self._stored_length
+
+    @property
+    def is_freed(self) -> bool:
+        return bool(self.freed)
+
+    def is_freed_within(self, start: int, end: int) -> bool:
+        return max(start, self.freed.start) < min(end, self.freed.stop)
+
+    def change_around(self, offset: int) -> tuple[int, int]:
+        """The start and the end of the run of changed bytes that ends at ``offset`` or has it."""
+        index = bisect_right(self.stored, offset, key=lambda each: each.end)
+        start = self.stored[index - 1].end if index else 0
+        return start, self.stored[index].start if index < len(self.stored) else self.size
+
+    def join_changes(self, start: int) -> int:
+        """The end of the run of changed bytes from ``start`` on.  Holes that are too short to be stored as such become
+        part of it.
+        """
+        while True:
+            end = self.change_around(start)[1]
+            following, gap_end = self.range_at(end)
+            if following is None or not following.is_hole or following.length >= MIN_HOLE:
+                return end
+            self.unshare(end, gap_end)
+
+    def holding(self, start: int, end: int) -> RealFile:
+        """The local file, to read a range of which nothing is missing.  Raises DiskError if that was freed."""
+        assert self.file is not None
+        if self.is_freed_within(start, end):
+            raise DiskError(self.file.path, "a part of it was freed, and its upload has ended", errno.EIO)
+        return self.file
 
     def missing(self, start: int = 0, end: int | None = None) -> list[StoredRange]:
         """The ranges between ``start`` and ``end`` that are in the cluster only."""
@@ -144,20 +222,64 @@ class LocalCopy:
         """Read a range of the copy.  None of it may be missing."""
         if offset >= self.size:
             return b""
-        assert self.file is not None
         length = min(length, self.size - offset)
-        return await self._folder.run(length, partial(self.file.pread, length, offset))
+        return await self.folder.run(length, partial(self.holding(offset, offset + length).pread, length, offset))
 
     async def write(self, offset: int, data: memoryview) -> None:
+        """Change a range.  Raises LocalDiskFull."""
         end = offset + len(data)
         former = self.size
-        await self._write(offset, data)
+        try:
+            await self._write(offset, data)
+        except (DiskFull, OSError) as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            await self._undo_write(offset, end)
+            raise LocalDiskFull(errno.ENOSPC, os.strerror(errno.ENOSPC)) from error
         await self._change(min(offset, former), end, max(former, end))
         self._add_hole(former, offset)
 
+    async def _undo_write(self, start: int, end: int) -> None:
+        """Take back what a failed write has left in holes and beyond the end.  Elsewhere a part of it may stay, as on
+        any file system.
+        """
+        if self.file is None:
+            return
+        await self.folder.run(0, partial(self.file.truncate, self.size))
+        for each in [each.cut(start, end) for each in self.stored[self._overlap(start, end)]]:
+            if each.is_hole:
+                await self._write_zeros(each.start, each.end)
+            elif not each.is_missing:
+                self.unshare(each.start, each.end)
+
+    async def free(self, start: int, end: int) -> None:
+        """Give the local disk back the space of changed bytes that an upload has stored, if it can punch holes.  Each
+        call has the same ``start``.
+        """
+
+        def free() -> None:
+            file = self._opened()
+            if not file.path.endswith(INCOMPLETE):
+                fallocate(self._descriptor, PUNCH_HOLE | KEEP_SIZE, self.size, 1)  # a trial, beyond the end
+                self._remove_list(file)
+                with suppress(FileNotFoundError):  # the user has tidied the folder
+                    os.rename(file.path, file.path + INCOMPLETE)
+                file.path += INCOMPLETE
+            self.freed = range(start, end)
+            fallocate(self._descriptor, PUNCH_HOLE | KEEP_SIZE, first, end - first)
+
+        first = max(start, self.freed.stop)
+        if self._can_punch and first < end:
+            try:
+                await self.folder.run(end - first, free)
+            except OSError as error:
+                if error.errno != errno.EOPNOTSUPP:
+                    raise
+                self._can_punch = False
+
     async def truncate(self, size: int) -> None:
         former = self.size
-        await self._folder.run(former, lambda: self._opened().truncate(size))
+        await self.folder.run(former, lambda: self._opened().truncate(size))
         await self._change(min(size, former), max(size, former), size)
         self._add_hole(former, size)
 
@@ -180,7 +302,7 @@ class LocalCopy:
     async def share(self, start: int, end: int, file: FileInfo, offset: int) -> None:
         """Let a range be that of a stored file from ``offset`` on, without fetching it."""
         former = self.size
-        await self._folder.run(0, lambda: self._opened().truncate(max(former, end)))
+        await self.folder.run(0, lambda: self._opened().truncate(max(former, end)))
         self.size = max(former, end)
         self._is_partial = True
 
@@ -214,12 +336,19 @@ class LocalCopy:
         """Note that all missing bytes were fetched."""
         self._is_partial = False
         if self.has_list:
-            await self._folder.run(0, partial(self._remove_list, self._opened()))
+            await self.folder.run(0, partial(self._remove_list, self._opened()))
 
     async def mark_stored(self) -> None:
         """Note that the copy, of which nothing is missing, has become the stored version."""
         self.stored = [StoredRange(0, self.size, None, 0, False)] if self.size else []
+        self._stored_length = self.size
         await self.mark_whole()
+
+    def mark_front_stored(self, end: int) -> None:
+        """Note that the bytes before ``end`` have become the stored version."""
+        self._replace(0, end, [StoredRange(0, end, None, 0, self.is_freed)])
+        self._is_partial |= self.is_freed
+        self.freed = range(0)
 
     def _overlap(self, start: int, end: int) -> slice:
         """The place in ``stored`` of the ranges that have a byte between ``start`` and ``end``."""
@@ -231,7 +360,8 @@ class LocalCopy:
         former = self.stored[place]
         before = [each.cut(each.start, start) for each in former[:1] if each.start < start]
         after = [each.cut(end, each.end) for each in former[-1:] if end < each.end]
-        self.stored[place] = before + ranges + after
+        self.stored[place] = present = before + ranges + after
+        self._stored_length += sum(each.length for each in present) - sum(each.length for each in former)
 
     async def _write(self, offset: int, data: memoryview) -> None:
         size = max(self.size, offset + len(data))
@@ -244,7 +374,8 @@ class LocalCopy:
             if file.size() < size:  # zeros at the end were left out
                 file.truncate(size)
 
-        await self._folder.run(len(data), write)
+        self.folder.wrote(len(data))
+        await self.folder.run(len(data), write)
 
     async def _write_zeros(self, start: int, end: int) -> None:
         def write() -> None:
@@ -257,7 +388,7 @@ class LocalCopy:
                 for offset in range(start, end, BLOCK):
                     write_sparse(file, [memoryview(ZEROS)[: end - offset]], offset)
 
-        await self._folder.run(end - start, write)
+        await self.folder.run(end - start, write)
 
     async def _change(self, start: int, end: int, size: int) -> None:
         """Note that the bytes from ``start`` to ``end`` have changed, and that the copy now has this size."""
@@ -271,7 +402,11 @@ class LocalCopy:
             await self._note(start, min(end, size))
 
     async def _note(self, start: int, end: int) -> None:
-        """Add a changed range to the list beside the copy.  A new list gets all changes so far."""
+        """Add a changed range to the list beside the copy.  A new list gets all changes so far.  A freed copy has no
+        list, because it lacks some of them.
+        """
+        if self.is_freed:
+            return
         ranges = [(start, end)] if self.has_list else self._changed()
         text = "".join(f"{first} {last - first}\n" for first, last in ranges if first < last)
 
@@ -279,7 +414,7 @@ class LocalCopy:
             with open(os.open(self._opened().path + RANGES, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "w") as out:
                 out.write(text)
 
-        await self._folder.run(len(text), note)
+        await self.folder.run(len(text), note)
         self.has_list = True
 
     def _changed(self) -> Iterator[tuple[int, int]]:
@@ -296,6 +431,19 @@ class LocalCopy:
                 os.unlink(file.path + RANGES)
         self.has_list = False
 
+    async def rename(self, name: str) -> None:
+        """Name the copy after another file, so that the user can tell what it is."""
+
+        def rename(file: RealFile) -> None:
+            path = os.path.join(self.folder.path, _label(name) + os.path.splitext(file.path)[1])
+            with suppress(FileNotFoundError):  # the user has tidied the folder
+                os.rename(file.path, path)
+                file.path = path
+
+        self._name = name
+        if self.file is not None and not (self.has_list or self.is_freed):
+            await self.folder.run(0, partial(rename, self.file))
+
     async def keep(self) -> str:
         """Make the copy durable and leave it to the user.  Returns its path."""
 
@@ -307,10 +455,10 @@ class LocalCopy:
             if self.has_list:
                 with open(file.path + RANGES, "a") as ranges:
                     os.fsync(ranges)
-            RealDisk().sync_folder(self._folder.path)
+            RealDisk().sync_folder(self.folder.path)
             return file.path
 
-        path: str = await self._folder.threads.run(keep)
+        path: str = await self.folder.threads.run(keep)
         return path
 
     async def discard(self) -> None:
@@ -323,69 +471,13 @@ class LocalCopy:
         file = self.file
         self.file = None
         if file is not None:
-            await self._folder.run(self.size, partial(discard, file))
+            await self.folder.run(self.size, partial(discard, file))
 
     def _opened(self) -> RealFile:
         if self.file is None:
-            label = self._name.replace("/", "%2F").encode()[-200:].decode(errors="ignore")
-            self._descriptor, path = tempfile.mkstemp(prefix=f"{label}.", dir=self._folder.path)
+            self._descriptor, path = tempfile.mkstemp(prefix=f"{_label(self._name)}.", dir=self.folder.path)
             self.file = RealFile(path, self._descriptor)
             fcntl.flock(self._descriptor, fcntl.LOCK_EX)  # tells other mounts that it is in use
             if self.size:
                 self.file.truncate(self.size)
         return self.file
-
-
-@implementer(IResizableSource)
-class CopySource:
-    """The source of an upload that gives the chunks of a local copy from ``start`` on, each as soon as it is written.
-
-    :param check_wanted: is called before each chunk, and raises to end the upload.
-    :ivar taken: the bytes before this offset belong to the upload and must not change.
-    """
-
-    def __init__(self, copy: LocalCopy, start: int, chunk_size: int | None, check_wanted: Callable[[], None]) -> None:
-        self._check_wanted = check_wanted
-        self._copy = copy
-        self._start = start
-        self._chunk_size = chunk_size or CHUNK_SIZE
-        self.grown = FlowSwitch()
-        self.taken = start
-        self.size: int | None = None
-
-    @property
-    def _end(self) -> int:
-        return self._copy.size if self.size is None else self._start + self.size
-
-    async def choose_chunk_size(self, large: int) -> int:
-        """Take the large chunk size that the folder advises, if the file is longer than one usual chunk.  The bytes
-        wait on the disk, so large chunks cost no memory here.
-        """
-        if large and self._end - self._start > self._chunk_size:
-            self._chunk_size = large
-        return self._chunk_size
-
-    def end(self, offset: int) -> None:
-        """Let the source end at this offset of the copy, because writing has ended."""
-        self.size = offset - self._start
-        self.grown.open()
-
-    async def next_body(self) -> FileBody | None:
-        copy = self._copy
-        start = self.taken
-        while self.size is None and copy.size <= start + self._chunk_size + TAIL_BYTES:
-            self.grown.shut()
-            await self.grown.passed()
-        if start == self._end:
-            return None
-        self._check_wanted()
-        assert copy.file is not None
-        self.taken = min(self._end, start + self._chunk_size)
-        index = (start - self._start) // self._chunk_size
-        return FileBody(copy.file, index, start, self.taken - start, self.taken == self._end)
-
-    async def check_unchanged(self) -> None:
-        """Do nothing: a write to bytes that were already read cancels the upload first."""
-
-    def close(self) -> None:
-        """Do nothing: the local copy outlives its upload."""

@@ -1,4 +1,4 @@
-"""``flock`` and ``fcntl`` locks among the programs that use one mount.
+"""``flock`` and ``fcntl`` locks among the programs that use one mount.  dfs.mount.cluster_locks adds the other mounts.
 
 The kernel could keep them, but only for each inode, and a file gets a new inode when another machine changes it.  Here
 they belong to the file's name, whatever its version.  The rules are those of flock(2) and fcntl(2): the two kinds do
@@ -6,10 +6,10 @@ not see each other, and a new lock replaces what its owner held in that range.
 """
 
 import errno
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Sequence
 
 from attrs import evolve, frozen
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 
 from dfs.mount.inodes import refusal
 
@@ -52,22 +52,22 @@ class Locks:
             if held.owner != lock.owner and held.meets(lock) and (held.is_exclusive or lock.is_exclusive):
                 yield held
 
-    def take(self, file: Hashable, lock: Lock, wait: bool) -> Deferred[None]:
-        """Take a lock.  The Deferred fires when it is held; cancelling it ends the wait.  Raises EAGAIN, EDEADLK or
-        ENOLCK.
-        """
-        if len(self._held.get(file, ())) >= MAX_LOCKS:
+    def held(self, file: Hashable) -> Sequence[Lock]:
+        return self._held.get(file, ())
+
+    def take(self, file: Hashable, lock: Lock) -> None:
+        """Take a lock.  Raises EAGAIN or ENOLCK."""
+        if len(self.held(file)) >= MAX_LOCKS:
             raise refusal(errno.ENOLCK)
-        if not any(self.conflicts(file, lock)):
-            self._add(file, lock)
-            self._wake(file)  # an exclusive lock may have become a shared one
-            return succeed(None)
-        if lock.is_flock:
-            self.unlock(file, lock)  # or two who convert their shared locks would wait for each other
-            if not any(self.conflicts(file, lock)):
-                return self.take(file, lock, wait)
-        if not wait:
+        if any(self.conflicts(file, lock)):
             raise refusal(errno.EAGAIN)
+        self._add(file, lock)
+        self._wake(file)  # an exclusive lock may have become a shared one
+
+    def until_free(self, file: Hashable, lock: Lock) -> Deferred[None]:
+        """Wait for the end of the locks that conflict with this one now.  Waiters are woken in their order, and may be
+        cancelled.  Raises EDEADLK.
+        """
         if not lock.is_flock and self._would_deadlock(file, lock):
             raise refusal(errno.EDEADLK)
         waiter: Deferred[None] = Deferred(self._give_up)
@@ -112,18 +112,10 @@ class Locks:
             del self._held[file]
 
     def _wake(self, file: Hashable) -> None:
-        granted: list[Deferred[None]] = []
-        while True:  # a lock that is granted may replace one for which an earlier waiter waits
-            count = len(granted)
-            for waiter, (wanted, lock) in list(self._waiting.items()):
-                if wanted == file and not any(self.conflicts(file, lock)):
-                    del self._waiting[waiter]
-                    self._add(file, lock)
-                    granted.append(waiter)
-            if len(granted) == count:
-                break
-        for waiter in granted:
-            waiter.callback(None)
+        for waiter, (wanted, lock) in list(self._waiting.items()):
+            if wanted == file and waiter in self._waiting and not any(self.conflicts(file, lock)):
+                del self._waiting[waiter]
+                waiter.callback(None)
 
     def _would_deadlock(self, file: Hashable, lock: Lock) -> bool:
         """Whether waiting for this lock would close a cycle of owners that wait for one another."""

@@ -19,7 +19,7 @@ import time
 from dfs.client.api import Client
 from dfs.client.errors import Forbidden
 from dfs.mount.inodes import Inode, Inodes, View, refusal, serial_of
-from dfs.mount.listing import Name
+from dfs.mount.names import Name
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment, Snapshot
 from dfs.protocol.values import Properties
@@ -113,6 +113,13 @@ class SnapshotListing:
         self._snapshots = snapshots
         self._folder = folder
         self._named: dict[str, Snapshot] | None = None
+
+    async def open(self) -> bool:
+        """The kernel keeps no listing of snapshots."""
+        return False
+
+    def close(self) -> None:
+        """It holds nothing."""
 
     async def names(self, position: int, limit: int) -> list[Name]:
         if self._named is None or not position:

@@ -3,45 +3,20 @@
 The key of that property is reserved, so S3 neither shows nor sets it.  No attribute becomes a key, so none can pose as
 another property.  Only the namespace ``user.`` exists: the others grant rights, which the cluster would not enforce.
 
-The property is FORMAT and then, in URL-safe base64, for each attribute its HEADER, its name and its value.
+dfs.client.unix_properties has the format of the property, and reads it.
 """
 
 import errno
 import os
-import struct
-from base64 import urlsafe_b64decode, urlsafe_b64encode
+from base64 import urlsafe_b64encode
 
 from dfs.client.errors import BadRequest
 from dfs.client.s3_formats.s3_metadata import checked
+from dfs.client.unix_properties import FORMAT, HEADER, NAMESPACE, attributes_of
 from dfs.mount.inodes import refusal
 from dfs.protocol.values import XATTRS, Properties
 
-FORMAT = "1."
-HEADER = struct.Struct(">BH")  # the lengths of the name and of the value
-NAMESPACE = b"user."
 MAX_BYTES = 4096  # of all attributes of a file, with their headers; ext4 has about as much
-
-
-def attributes_of(properties: Properties) -> dict[bytes, bytes]:
-    """The values of a file's attributes by name.  A malformed property has none, since any client may have written
-    it.
-    """
-    text = properties.get(XATTRS)
-    if not text.startswith(FORMAT):
-        return {}
-
-    found = {}
-    try:
-        packed = urlsafe_b64decode(text.removeprefix(FORMAT))
-        while packed:
-            name_length, value_length = HEADER.unpack_from(packed)
-            name, value = struct.Struct(f"{name_length}s{value_length}s").unpack_from(packed, HEADER.size)
-            packed = packed[HEADER.size + name_length + value_length :]
-            if name.startswith(NAMESPACE) and b"\0" not in name:
-                found[name] = value
-    except ValueError, struct.error:
-        return {}
-    return found
 
 
 def value_of(properties: Properties, name: bytes) -> bytes:

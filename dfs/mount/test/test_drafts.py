@@ -12,13 +12,14 @@ from dfs.client.parts import edits
 from dfs.client.watch import events_of
 from dfs.metaserver.background import housekeeping
 from dfs.metaserver.cluster.feature_level import FeatureLevel
+from dfs.metaserver.database import Database
 from dfs.metaserver.tables import queries, schema
-from dfs.mount import files, pace
+from dfs.mount import files, pace, sending
 from dfs.mount.callers import UNKNOWN
 from dfs.mount.namespace import Namespace
 from dfs.mount.test.test_edits import NEW, OLD, Mount, errno_of
 from dfs.protocol.levels import LEVEL_11
-from dfs.protocol.messages import HistorySettings, SetHistory
+from dfs.protocol.messages import CloseDraft, HistorySettings, SetHistory
 from dfs.protocol.values import MIN_CHUNK_SIZE
 from dfs.runtime.concurrency import pause
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -81,7 +82,7 @@ def on_mount(script):
 class DraftTests(SynchronousTestCase):
     def setUp(self):
         self.patch(files, "MAX_UNSHARED", 1000)
-        self.patch(files, "MAX_IN_MEMORY", 5000)
+        self.patch(sending, "MAX_IN_MEMORY", 5000)
         self.patch(edits, "MAX_MEDIUM", 5000)
         folder = TemporaryDirectory()
         self.addCleanup(folder.cleanup)
@@ -115,10 +116,45 @@ class DraftTests(SynchronousTestCase):
             self.assertEqual((await self.trash())[-4:], [size, size + 1, size + 3, size + 4])
         self.assertEqual((len(await self.events()), mount.warnings), (9, []))
 
+    async def sync_and_close(self, mount, handle):
+        await self.grow(mount, handle, 2)
+        await mount.files.release(handle)
+
+    @on_mount
+    async def test_close_waits_for_the_next_change(self, mount):
+        """Without events and versions, only a draft that keeps its name costs a log entry for its ``close``.  The trash
+        has each closed state all the same."""
+        closed = []
+        propose = Database.propose
+
+        def noting(database, command, *rest):
+            if isinstance(command, CloseDraft):
+                closed.append(command.name)
+            return propose(database, command, *rest)
+
+        self.patch(Database, "propose", noting)
+        await self.fs.upload(b"", "file")
+        for _ in range(3):
+            await self.sync_and_close(mount, await mount.open("file"))
+        await self.sync_and_close(mount, await mount.create("journal"))
+        await self.fs.delete("journal")
+        await self.cluster.until(lambda: not schema.OPEN_DRAFTS.scan(self.tables(), 1), 3, "the close")
+        await pause(self.reactor, 3)
+        self.assertEqual(closed, ["file"])
+        self.assertEqual(sorted(await self.trash()), [0, 1, 1, 2, 2, 3, 4, 5])
+
+    @on_mount
+    async def test_close_with_versions(self, mount):
+        """In a bucket with versions, the file is an ordinary version when ``close`` returns."""
+        await self.fs.upload(b"", "b/")
+        await self.fs.versions.enable("b")
+        await self.sync_and_close(mount, await mount.create("b/file"))
+        self.assertFalse(schema.OPEN_DRAFTS.scan(self.tables(), 1))
+
     @on_mount
     async def test_early_upload(self, mount):
         """A long file whose upload runs beside the writing is one event, also with an ``fsync`` in between."""
-        mount.files.options = files.WriteOptions(self.folder, None, MIN_CHUNK_SIZE)
+        mount.files.sender.options = sending.WriteOptions(self.folder, None, MIN_CHUNK_SIZE)
         for name, syncs in (("a/closed", 0), ("a/synced", 1)):
             handle = await mount.create(name)
             await mount.write(handle, 0, OLD)
@@ -172,10 +208,10 @@ class DraftTests(SynchronousTestCase):
         handle = await mount.create("a/file")
         await mount.write(handle, 0, bytes(100))
         await mount.files.sync(handle)
-        await mount.files.quotas.admit(handle.file.inode, 101)
+        await mount.files.space.admit(handle.file.inode, 101)
         await mount.files.release(handle)
         await pause(self.reactor, 2)
-        self.assertEqual(await errno_of(mount.files.quotas.admit(handle.file.inode, 101)), errno.EDQUOT)
+        self.assertEqual(await errno_of(mount.files.space.admit(handle.file.inode, 101)), errno.EDQUOT)
 
     @on_mount
     async def test_open_reader(self, mount):
@@ -267,7 +303,7 @@ class DraftTests(SynchronousTestCase):
 
     async def remove_while_storing(self, mount, name):
         """Returns the result of the removal, and how many chunks the store sent."""
-        mount.files.options = files.WriteOptions(self.folder, None, MIN_CHUNK_SIZE)
+        mount.files.sender.options = sending.WriteOptions(self.folder, None, MIN_CHUNK_SIZE)
         handle = await mount.open(name)
         for offset in reversed(range(len(OLD) // 2, 60 * len(NEW), len(NEW))):
             await mount.write(handle, offset, NEW)

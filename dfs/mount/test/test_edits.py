@@ -10,13 +10,15 @@ from tempfile import TemporaryDirectory
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import Properties
+from dfs.client.errors import Unavailable
 from dfs.client.parts import edits
 from dfs.client.s3_formats.s3_metadata import etag_of
 from dfs.metaserver.tables import merges, schema
-from dfs.mount import files
+from dfs.mount import files, sending
 from dfs.mount.callers import UNKNOWN
 from dfs.mount.inodes import Inodes
 from dfs.mount.local_copy import RANGES, abandoned
+from dfs.mount.names import Name
 from dfs.protocol.messages import ExtentPage, ListExtents
 from dfs.protocol.values import CHECKSUM, ETAG, MIN_CHUNK_SIZE, chunk_id
 from dfs.simulation.cluster import replica_view
@@ -38,12 +40,12 @@ class Mount:
         self.warnings = []
         runtime = fs._context.runtime
         self.inodes = Inodes(runtime.reactor, "")
-        options = files.WriteOptions(case.folder, None, None)
+        options = sending.WriteOptions(case.folder, None, None)
         self.files = files.Files(fs, runtime.threads, self.inodes, options, self.warnings.append)
 
     async def open(self, name):
         info = await self.fs.stat(name)
-        inode = self.inodes.learn(self.inodes.root, name, info, self.inodes.reactor.seconds())
+        inode = self.inodes.learn(self.inodes.root, Name(name, stat.S_IFREG, info=info), self.inodes.reactor.seconds())
         return await self.files.open(inode, os.O_RDWR)
 
     async def create(self, name):
@@ -104,9 +106,9 @@ async def errno_of(call):
 class EditTests(SynchronousTestCase):
     def setUp(self):
         self.patch(files, "MAX_UNSHARED", 1000)
-        self.patch(files, "MAX_IN_MEMORY", 5000)
+        self.patch(sending, "MAX_IN_MEMORY", 5000)
         self.patch(edits, "MAX_SLICE", 5000)
-        self.patch(files, "MAX_SLICE", 5000)
+        self.patch(sending, "MAX_SLICE", 5000)
         folder = TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = folder.name
@@ -115,6 +117,24 @@ class EditTests(SynchronousTestCase):
         self.first = (await fs.upload(OLD, "file", properties=properties)).file_id
         mount = Mount(self, fs)
         return mount, await mount.open("file")
+
+    @on_cluster
+    async def test_fetch_in_an_outage(self, fs):
+        """A write that cannot fetch its small file is no append that must be given up."""
+
+        async def away(*_):
+            raise Unavailable("away")
+
+        await fs.upload(b"old", "file")
+        mount = Mount(self, fs)
+        handle = await mount.open("file")
+        outage = self.patch(mount.files.sender, "fetch", away)
+        with self.assertRaises(Unavailable):
+            await mount.write(handle, 0, b"t")
+        outage.restore()
+        await mount.write(handle, 0, b"O")
+        await mount.files.release(handle)
+        self.assertEqual((await mount.stored("file"), mount.warnings), (b"Old", []))
 
     @on_cluster
     async def test_only_the_change(self, fs):

@@ -5,10 +5,11 @@ from struct import unpack_from
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.test.fakes import FakeCluster
-from dfs.mount.files import Files, WriteOptions
+from dfs.mount.files import Files
 from dfs.mount.inodes import Inodes
 from dfs.mount.namespace import Namespace
 from dfs.mount.operations import ENTRY, NAME, NO_ENTRY, SECOND, Operations, Request
+from dfs.mount.sending import WriteOptions
 
 NAMES = [f"{number:03}" for number in range(200)]
 

@@ -50,13 +50,18 @@ class LockTests(SynchronousTestCase):
                     lock = Lock(owner, owner, is_flock, first, first + length - 1, kind == fcntl.F_WRLCK)
                     if kind == fcntl.F_UNLCK:
                         table.unlock("file", lock)
-                    else:
-                        self.assertEqual(is_granted(table.take, "file", lock, False), wanted, (seed, step))
+                        continue
+                    if is_flock and any(table.conflicts("file", lock)):
+                        table.unlock("file", lock)  # as ClusterLocks does
+                    self.assertEqual(is_granted(table.take, "file", lock), wanted, (seed, step))
 
     def test_waiting(self):
         """Waiters get the lock in their order, and one that gave up gets nothing."""
-        self.locks.take("file", record(1, 0, 9), True)
-        gone, second, third = (self.locks.take("file", record(owner, 5, 5), True) for owner in (2, 3, 4))
+        self.locks.take("file", record(1, 0, 9))
+        gone, second, third = (
+            self.locks.until_free("file", lock).addCallback(lambda _, lock=lock: self.locks.take("file", lock))
+            for lock in (record(owner, 5, 5) for owner in (2, 3, 4))
+        )
         gone.cancel()
         self.failureResultOf(gone, CancelledError)
         self.locks.unlock("file", record(1, 0, 4))
@@ -67,23 +72,23 @@ class LockTests(SynchronousTestCase):
 
     def test_downgrade(self):
         """Readers stop waiting when the writer makes its lock a shared one."""
-        self.locks.take("file", record(1, 0, 9), True)
-        reader = self.locks.take("file", record(2, 0, 9, False), True)
-        self.locks.take("file", record(1, 0, 9, False), True)
+        self.locks.take("file", record(1, 0, 9))
+        reader = self.locks.until_free("file", record(2, 0, 9, False))
+        self.locks.take("file", record(1, 0, 9, False))
         self.successResultOf(reader)
 
     def test_deadlock(self):
         """The wait that would close a circle is refused, also across files."""
         for owner in range(3):
-            self.locks.take(owner, record(owner, 0, 0), True)
+            self.locks.take(owner, record(owner, 0, 0))
         for owner in range(2):
-            self.assertNoResult(self.locks.take(owner + 1, record(owner, 0, 0), True))
-        self.assertEqual(self.assertRaises(OSError, self.locks.take, 0, record(2, 0, 0), True).errno, errno.EDEADLK)
+            self.assertNoResult(self.locks.until_free(owner + 1, record(owner, 0, 0)))
+        self.assertEqual(self.assertRaises(OSError, self.locks.until_free, 0, record(2, 0, 0)).errno, errno.EDEADLK)
 
     def test_limit(self):
         """A file has a limited number of locked ranges, and neighbours count as one."""
         self.patch(locks, "MAX_LOCKS", 3)
         for first in (0, 1, 2, 3, 4, 10, 20):
-            self.locks.take("file", record(1, first, first), False)
-        error = self.assertRaises(OSError, self.locks.take, "file", record(1, 30, 30), False)
+            self.locks.take("file", record(1, first, first))
+        error = self.assertRaises(OSError, self.locks.take, "file", record(1, 30, 30))
         self.assertEqual(error.errno, errno.ENOLCK)

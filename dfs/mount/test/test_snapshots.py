@@ -6,9 +6,10 @@ import stat as modes
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.mount.files import Files, WriteOptions
+from dfs.mount.files import Files
 from dfs.mount.inodes import Inodes
 from dfs.mount.namespace import Namespace
+from dfs.mount.sending import WriteOptions
 from dfs.mount.snapshots import time_name
 from dfs.protocol.values import Properties
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -39,11 +40,11 @@ class SnapshotTests(SynchronousTestCase):
     def find(self, path):
         inode = self.inodes.root
         for part in path.split("/"):
-            inode = self.do(self.namespace.look_up(inode, part, False))
+            inode = self.do(self.namespace.lookup.look_up(inode, part, False))
         return inode
 
     def names(self, path):
-        return [name.part for name in self.do(self.namespace.listing(self.find(path)).names(0, 100))][2:]
+        return [name.part for name in self.do(self.namespace.lookup.listing(self.find(path)).names(0, 100))][2:]
 
     def read(self, path):
         handle = self.do(self.files.open(self.find(path), os.O_RDONLY))

@@ -6,7 +6,8 @@ import os
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.s3_formats.s3_metadata import META, ReservedKey, from_headers
-from dfs.mount.xattrs import MAX_BYTES, attributes_of, value_of, with_attribute, without_attribute
+from dfs.client.unix_properties import attributes_of
+from dfs.mount.xattrs import MAX_BYTES, value_of, with_attribute, without_attribute
 from dfs.protocol.values import XATTRS, Properties, for_other_bytes
 
 TAGGED = with_attribute(Properties(), b"user.tag", b"\0\xff")

@@ -1,1 +1,1 @@
-"""The mount on real processes.  bench/mount/old_kernel.py runs these tests on an older Linux too."""
+"""The mount on real processes.  bench/mount/old_kernel.py runs most of them on an older Linux too."""

@@ -8,14 +8,15 @@ from threading import Event
 from twisted.trial.unittest import SkipTest
 
 from dfs.client.errors import LocalFileError
-from dfs.mount import fusermount
-from dfs.mount.inodes import CACHE_SECONDS
+from dfs.mount import fusermount, pace
 from dfs.test.functional.served import ServeCase
+
+MAX_STAT_AGE = 3.0  # seconds; doc/mount.md allows them while the cluster is slow to answer, as on a busy machine
 
 
 def outlast_cache():
     """Wait for as long as the manual says that a mount may show old names and attributes."""
-    Event().wait(CACHE_SECONDS + 0.1)
+    Event().wait(MAX_STAT_AGE)
 
 
 def need_fuse(folder):
@@ -35,8 +36,11 @@ class MountCase(ServeCase):
     def setUp(self):
         super().setUp()
         need_fuse(self.folder)
+        self.machine = self.serve_machine()
+
+    def serve_machine(self):
         times = {"DFS_DEAD_AFTER": "600", "DFS_SUSPECT_AFTER": "60", "DFS_HEARTBEAT_INTERVAL": "2"}
-        self.machine = self.serve_new(DFS_READ_GRACE="600", **times)
+        return self.serve_new(DFS_READ_GRACE="600", **times)
 
     def mount(self, name, **settings):
         """The folder of a new mount."""
@@ -47,6 +51,10 @@ class MountCase(ServeCase):
         found = self.document("mount", name, **settings)
         self.addCleanup(subprocess.run, [fusermount.PROGRAM, "-uzq", found["folder"]], stderr=subprocess.DEVNULL)
         return Path(found["folder"]), found["pid"]
+
+    def put_off_unasked_stores(self):
+        """Let later mounts store an open file only when asked.  A slow machine takes 20 s for a few steps of a test."""
+        self.patch(pace, "STORE_AFTER", 3600.0)
 
     def refused(self, number, call, *arguments):
         self.assertEqual(self.assertRaises(OSError, call, *arguments).errno, number)

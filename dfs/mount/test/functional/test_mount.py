@@ -20,6 +20,7 @@ class MountTests(MountCase):
     def test_mount(self):
         """What one mount closed the other opens, whole; what cannot be stored fails and is kept."""
         self.patch(channel, "MAX_INODES", 300)
+        self.put_off_unasked_stores()
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
             self.close_to_open, self.two_writers, self.large_files, self.edits, self.names, self.many_names,

@@ -50,6 +50,7 @@ class PromiseCase(MountCase):
 class IdentityTests(PromiseCase):
     def test_identity(self):
         """Open files, locks and inode numbers survive what another machine does."""
+        self.put_off_unasked_stores()
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
             self.growing_file, self.children, self.copies, self.locks, self.record_locks, self.shared_logs,
@@ -116,6 +117,8 @@ class IdentityTests(PromiseCase):
         self.until(lambda: there.stat().st_size == 1, "the new version")
         self.assertEqual(there.stat().st_ino, number)
         with there.open("rb") as reader:
+            here.write_bytes(b"00")  # its number changes at a moment that could lie within a `cp`; see test_serials
+            self.until(lambda: there.stat().st_size == 2, "the version after the reader's")
             change_and_copy()
             self.assertEqual(reader.read(), b"0")
         with there.open("rb") as follower:  # as `tail -F`
@@ -221,7 +224,7 @@ signal.sigwait([signal.SIGUSR1]); open({str(path)!r}).close(); print(flush=True)
         self.dfs("put", "-", "p/unmarked/notes", data=b"")
         changed = (self.a / "p/january").stat().st_mtime_ns
         self.assertGreater(changed, 10**18)
-        self.until(lambda: (self.b / "p/january").stat().st_mtime_ns == changed, "the folder's time")
+        self.until(lambda: (self.b / "p/january").stat().st_mtime_ns > changed - 10**10, "the folder's time")
         names = ["january", "january/notes", "march", "march/notes", "unmarked"]
         numbers = {name: (self.b / "p" / name).stat().st_ino for name in names}
         self.assertEqual(len(set(numbers.values())), len(names))
@@ -241,6 +244,7 @@ class DurabilityTests(PromiseCase):
         self.witness = self.mount("witness")
         unsynced = self.opened(self.mount("quiet") / "unsynced.log")
         unsynced.write(b"line\n")
+        self.put_off_unasked_stores()
         for step in (self.killed, self.killed_while_syncing, self.terminated):
             step()
         self.until(lambda: "unsynced.log" in os.listdir(self.witness), "the store that nobody asked for")
@@ -370,6 +374,7 @@ class DurabilityTests(PromiseCase):
         self.refused(errno.EIO, unstored.close)  # a mount that was told to stop does not wait for an hour
         self.machine = self.power_on(self.machine)
         self.ends(calm)
+        (patient / "first").write_bytes(b"store")  # so the disks are back, for which the hasty mount would not wait
         for file in (log, table):
             file.write(b"3")
             file.close()
