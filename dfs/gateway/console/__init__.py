@@ -10,9 +10,11 @@ search     finds files and folders by a part of their name
 details    one file: metadata, copies or shards, lock, versions
 archive    folders and selections as a streamed ZIP
 past       moments, what differs from now, restoring
+moves      finds the files that were moved since a moment
 trash      what was deleted, as files and folders
 settings   the settings of a bucket
 access     users, keys, quotas
+rights     what a user can really do, and why
 manual     the manual as web pages, without a login
 metrics    counts the gateway's requests and reports them to the leader
 call       one request of a user, as a handler sees it

@@ -13,6 +13,7 @@ from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.console.settings import size_in, usage_document
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Account, KeySettings, KeyTerms, NamedPolicy, Right, Rule
+from dfs.protocol.messages.machines import is_invitation
 from dfs.protocol.messages.permits import BUILT_IN
 from dfs.protocol.rights.rules import is_folder
 from dfs.protocol.security.logins import Login, access_key_id, key_number
@@ -26,7 +27,8 @@ def _account(account: Account) -> Document:
         | asdict(key.terms)
         for key in account.keys
     ]
-    return {**asdict(account.user), **asdict(account.terms), "groups": account.groups, "keys": keys}
+    more = {"groups": account.groups, "keys": keys, "is_invitation": is_invitation(account.user)}
+    return asdict(account.user) | asdict(account.terms) | more
 
 
 def _policy(policy: NamedPolicy) -> Document:

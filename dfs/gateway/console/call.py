@@ -60,7 +60,11 @@ class Call:
     @property
     def is_confirmed(self) -> bool:
         """Whether the user has answered the question that this request raises."""
-        return isinstance(self.arguments, dict) and self.arguments.get("confirmed") is True
+        return self.is_set("confirmed")
+
+    def is_set(self, key: str) -> bool:
+        """Whether the request has a field that may be left out, with the value true."""
+        return isinstance(self.arguments, dict) and self.arguments.get(key) is True
 
     def text(self, key: str) -> str:
         return argument(self.arguments, key, str)

@@ -26,6 +26,7 @@ from dfs.gateway.s3 import conditions
 from dfs.gateway.s3.auth.signature import UNSIGNED, Signature
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
+from dfs.protocol.errors import FolderNotEmpty
 from dfs.protocol.messages import FileInfo, Right
 from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.units import format_size
@@ -37,6 +38,7 @@ MEDIA = {
     "mov": "video/mp4",  # Chromium plays it under this type, and saves video/quicktime
 }  # fmt: skip
 """The only types that are sent as what they are: none of them can hold a script."""
+FOLDER_EXISTS = "A folder with this name already exists."
 GONE = "It was deleted or moved meanwhile."
 NO_BUCKET_NAME = "S3 programs need a bucket name of 3 to 63 lowercase letters, digits and dashes, as in photos-2026."
 REPLACED = "It was replaced by another file meanwhile."
@@ -48,7 +50,10 @@ def media_type(name: str) -> str:
 
 def entry_of(info: FileInfo) -> Document:
     """A file as a row of a list."""
-    return {"name": info.name, "version": str(info.file_id), "size": info.size, "at": info.created_ms}
+    entry: Document = {"name": info.name, "version": str(info.file_id), "size": info.size, "at": info.created_ms}
+    if media := media_type(info.name):
+        entry["media"] = media.partition("/")[0]
+    return entry
 
 
 async def _bucket_sizes(fs: Client) -> dict[str, int]:
@@ -93,6 +98,29 @@ async def _check_bucket(call: Call, name: str) -> None:
             raise HttpError(400, f"{NO_BUCKET_NAME} Open a bucket, and upload the folder there.")
 
 
+async def _is_file(call: Call, name: str) -> bool:
+    try:
+        await call.fs.stat(name)
+    except FileNotFound:
+        return False
+    return True
+
+
+async def _check_namesakes(call: Call, name: str) -> None:
+    """Refuse an upload that would give a file and a folder the same name, which no disk of a computer can hold.  A pair
+    that S3 programs have made may still be changed.
+    """
+    with suppress(PermissionDenied):  # an upload needs no right to list or to read
+        if not name.endswith("/") and await call.fs.folders.exists(name) and not await _is_file(call, name):
+            raise HttpError(400, "A folder has this name. Rename the folder or the file, then try again.")
+
+        folder = name.rpartition("/")[0]
+        while folder and not await call.fs.folders.exists(folder):
+            if await _is_file(call, folder):
+                raise HttpError(400, f"There is a file {folder}. Rename it or your folder, then try again.")
+            folder = folder.rpartition("/")[0]
+
+
 async def check_upload(call: Call) -> None:
     """Refuse an upload before it begins if the cluster would refuse it after its last byte: for rights, a taken name or
     the quota.
@@ -103,6 +131,7 @@ async def check_upload(call: Call) -> None:
     if not user.may(Right.WRITE, name):
         raise HttpError(403, "You may not write here. Ask an admin for the right.")
     await _check_bucket(call, name)
+    await _check_namesakes(call, name)
     with suppress(FileNotFound):
         needed -= (await call.fs.stat(name)).size
         if not argument(call.arguments, "replace", bool):
@@ -120,6 +149,7 @@ async def upload(call: Call) -> Document:
     if not request.has_length:
         raise HttpError(411, "An upload needs the header Content-Length.")
     await _check_bucket(call, call.text("name"))
+    await _check_namesakes(call, call.text("name"))
     payload = Payload(request, Signature("", "", "", "", UNSIGNED), b"", services.runtime.threads, None)
     properties = metadata.from_headers({"content-type": request.headers.get("content-type", "")})
     modified_ms = call.optional("modified") or "0"
@@ -182,9 +212,12 @@ def send(request: Request, file: RemoteFile) -> Response:
 
 
 def _new_name(call: Call, is_folder: bool) -> str:
-    """The full name for what the user has typed.  It may have several parts."""
+    """The full name for what the user has typed.  It may have several parts.  An undo sends ``is_exact``, because a
+    former name may end in a space.
+    """
     parent = call.text("parent")
-    name = call.text("name").strip().removesuffix("/")
+    name = call.text("name")
+    name = (name if call.is_set("is_exact") else name.strip()).removesuffix("/")
     if {"", ".", ".."} & set(name.split("/")):
         raise HttpError(400, 'Choose another name: no part of it may be empty, "." or "..".')
     if is_folder and not parent and not is_bucket_name(name):
@@ -195,7 +228,7 @@ def _new_name(call: Call, is_folder: bool) -> str:
 async def _check_free(call: Call, folder: str) -> None:
     with suppress(PermissionDenied):  # `dfs mkdir` and `dfs mv` need no right to list, so neither does the console
         if await call.fs.folders.exists(folder):
-            raise HttpError(409, "A folder with this name already exists.")
+            raise HttpError(409, FOLDER_EXISTS)
 
 
 async def make_folder(call: Call) -> Document:
@@ -221,12 +254,14 @@ async def _move(call: Call, source: str, version: int, target: str) -> int:
     await _check_free(call, target)
     try:
         if source.endswith("/"):
-            return (await call.fs.folders.rename(source, target)).left
+            return (await call.fs.folders.rename(source, target, exclusive=True)).left
         if version and (await call.fs.stat(source)).file_id != version:
             raise HttpError(412, REPLACED)
         await call.fs.rename(source, target)
     except FileNotFound:
         raise await _gone(call, source, version) from None
+    except FolderNotEmpty:
+        raise HttpError(409, FOLDER_EXISTS) from None
     except FileExists:
         raise HttpError(409, "A file with this name already exists.") from None
     return 0
@@ -306,9 +341,11 @@ async def delete(call: Call) -> Document:
     return await each_entry(call, versions_in(call), one)
 
 
-async def remove_bucket(call: Call) -> None:
-    """Remove a bucket after its files were deleted, as `dfs rm -r` does."""
-    await call.fs.folders.remove_emptied(call.text("folder"))
+async def end_delete(call: Call) -> Document:
+    """Say whether a folder ``remains`` after its files were deleted.  An empty bucket is removed, as by `dfs rm -r`."""
+    folder = call.text("folder")
+    await call.fs.folders.remove_emptied(folder)
+    return {"remains": await call.fs.folders.exists(folder)}
 
 
 async def restore_bucket(call: Call) -> None:

@@ -33,6 +33,9 @@ def for_form(hint: str) -> str:
 
 def sentence(message: str, hint: str = "") -> str:
     """An error as a page shows it.  Commands stand between quotes, because a page would show the backticks."""
-    text = "; ".join(filter(None, (message, for_form(hint))))
+    hint = for_form(hint)
+    text = f"{message.removesuffix('.')}; {hint}" if hint else message
     text = re.sub(r"`([^`]+)`", r'"\1"', text)
-    return text[:1].upper() + text[1:] + ("" if text.endswith((".", "?")) else ".")
+    if not re.match(r"\w+://", text):
+        text = text[:1].upper() + text[1:]
+    return text + ("" if text.endswith((".", "?")) else ".")

@@ -1,4 +1,5 @@
-"""The console's calls on the past of folders: moments, what differs from now, and restoring.  They match `dfs undo`.
+"""The console's calls on the past of folders: moments, what differs from now, and restoring.  They match `dfs undo`,
+except that a moved file gets no second copy.
 
 The page looks a moment up once and then sends its *token* with each call: the stamp, followed by ``~`` if some files of
 that moment may be gone.  A token grants nothing, because the cluster checks the rights and the completeness itself.
@@ -13,6 +14,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 from attrs import evolve
 from twisted.internet.defer import Deferred
@@ -20,10 +22,11 @@ from twisted.internet.defer import Deferred
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileExists, FileNotFound, HistoryGone, PreconditionFailed
-from dfs.client.past.undo import Difference, UndoResult, compare_listings
+from dfs.client.past.undo import Difference, UndoResult, compare_listings, differs
+from dfs.gateway.console import moves
 from dfs.gateway.console.call import Call, Document, argument, message_of, selection
 from dfs.gateway.http import HttpError
-from dfs.protocol.errors import QuotaExceeded
+from dfs.protocol.errors import Advice, QuotaExceeded
 from dfs.protocol.messages import FileInfo, Right, Snapshot
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment
@@ -45,6 +48,14 @@ class Phase(enum.Enum):
     RESTORE = ""
     SPARE = "spare"  # restore the rest, after a file has failed
     DELETE = "delete"
+
+
+class Change(NamedTuple):
+    """A difference as the page shows it.  ``now`` is the present name of a file that was moved."""
+
+    difference: Difference
+    kind: str
+    now: str = ""
 
 
 def token_of(stamp: int, is_exact: bool) -> str:
@@ -136,6 +147,25 @@ async def _collect(call: Call, seen: str) -> list[Difference]:
     return found
 
 
+async def _changes(call: Call, seen: str) -> list[Change]:
+    """The differences, in which a file that has moved within the selection is one change and not two."""
+    found = await _collect(call, seen)
+    added = {int(each.after.file_id): each.name for each in found if each.after and not each.before}
+    within = {each.name: added[moves.origin_of(each)] for each in found if moves.origin_of(each) in added}
+    new_names = set(within.values())
+    others = await moves.present_files(call, [each for each in found if each.name not in within])
+    chosen = selection(call)
+
+    def change_of(difference: Difference) -> Change:
+        if difference.name in within:
+            return Change(difference, "moved", within[difference.name])
+        if (info := others.get(difference.name)) and not moves.is_within(info.name, chosen):
+            return Change(difference, "moved_out", info.name)
+        return Change(difference, difference.kind.value)
+
+    return [change_of(each) for each in found if each.name not in new_names]
+
+
 async def compare(call: Call) -> Document:
     """List how the selection differs between a past moment and now, and so what a restore would do.  ``seen`` in the
     answer is the token of now.
@@ -144,26 +174,26 @@ async def compare(call: Call) -> Document:
     """
     folder = call.text("folder")
     seen = await _present(call)
-    comparing = Deferred.fromCoroutine(_collect(call, seen))
+    comparing = Deferred.fromCoroutine(_changes(call, seen))
     try:
         found = await deadline(comparing, COMPARE_TIMEOUT, call.services.runtime.reactor)
     except DeadlineExceeded:
         raise HttpError(503, f"The comparison took more than {COMPARE_TIMEOUT:g} seconds. {TOO_LARGE}") from None
     entries: dict[str, Counter[str]] = {}
-    for each in found:
+    for each, kind, _ in found:
         if each.before:
             entry = folder + "".join(each.name.removeprefix(folder).partition("/")[:2])
-            entries.setdefault(entry, Counter())[each.kind.value] += 1
+            entries.setdefault(entry, Counter())[kind] += 1
     user = await principal_of(call.fs.users)
-    first = sorted(found, key=lambda each: each.before is None)[:MAX_PREVIEWED]
+    first = sorted(found, key=lambda change: change.difference.before is None)[:MAX_PREVIEWED]
     return {
         "seen": seen,
         "entries": entries,
-        "files": Counter(each.kind.value for each in found if not each.name.endswith("/")),
-        "folders": Counter(each.kind.value for each in found if each.name.endswith("/")),
-        "first": [{"name": each.name, "kind": each.kind.value} for each in first],
+        "files": Counter(kind for each, kind, _ in found if not each.name.endswith("/")),
+        "folders": Counter(kind for each, kind, _ in found if each.name.endswith("/")),
+        "first": [{"name": each.name, "kind": kind} | ({"now": now} if now else {}) for each, kind, now in first],
         "has_trash": (await call.fs.monitor.overview()).keep_ms > 0,
-        "may_restore": all(user.may(Right.WRITE, each.name) for each in found if each.before),
+        "may_restore": all(user.may(Right.WRITE, each.name) for each, _, _ in found if each.before),
     }
 
 
@@ -200,6 +230,64 @@ async def make_step(
     return result
 
 
+async def _had_file(call: Call, name: str) -> bool:
+    """Whether a name had a file at the request's moment."""
+    try:
+        await call.fs.at(moment_of(call.text("moment"), name)).stat(name)
+    except FileNotFound:
+        return False
+    return True
+
+
+async def _undo_step(call: Call, moment: Moment, step: list[Difference]) -> tuple[list[Difference], UndoResult]:
+    """Undo a step.  Returns its differences, without those that needed nothing, and the result.
+
+    A file that has moved within the selection moves back.  One that has left the selection stays where it is, unless
+    the request wants ``copies``.
+    """
+    chosen = selection(call)
+    moved = await moves.present_files(call, step)
+    tried = []
+    to_restore = []
+    failed = []
+    moved_back = 0
+    for each in step:
+        info = moved.get(each.name)
+        is_within = info is not None and moves.is_within(info.name, chosen)
+        if info and not is_within and not call.is_set("copies"):
+            continue
+        tried.append(each)
+        if not (info and is_within) or await _had_file(call, info.name):  # then that name gets its own file back
+            to_restore.append(each)
+            continue
+
+        try:
+            renamed = Difference(each.name, each.before, await call.fs.rename(info.name, each.name))
+        except DFSError as error:
+            if error.advice is not Advice.FAIL:
+                raise
+            failed.append((each, error))
+            continue
+        moved_back += 1
+        if differs(renamed):
+            to_restore.append(renamed)
+
+    result = await make_step(call, moment, chosen, to_restore, delete=argument(call.arguments, "delete", bool))
+    # An added name may be gone because its file has moved back.
+    gone = {
+        each.name for each, error in result.failed if not each.before and each.after and isinstance(error, FileNotFound)
+    }
+    failed += [(each, error) for each, error in result.failed if each.name not in gone]
+    result = evolve(result, restored=result.restored + moved_back, failed=tuple(failed))
+    return [each for each in tried if each.name not in gone], result
+
+
+def _left_elsewhere(step: list[Difference], tried: list[Difference]) -> int:
+    """How many files of a step were left where they had been moved to."""
+    names = {each.name for each in tried}
+    return sum(1 for each in step if each.before and each.name not in names and not each.name.endswith("/"))
+
+
 async def undo(call: Call) -> Document:
     """Make one step of the changes that :func:`compare` showed.  A name that has changed since it was ``seen`` is left
     alone.
@@ -211,21 +299,23 @@ async def undo(call: Call) -> Document:
         phase = Phase(call.optional("phase"))
     except ValueError:
         raise HttpError(400, "This is no step of a restore. Reload the page.") from None
-    run = partial(make_step, call, moment, selection(call), delete=delete)
+    run = partial(_undo_step, call, moment)
 
     step = await _next_step(call, call.optional("after"), added=phase is Phase.DELETE)
     before = await call.fs.history.moment(folder)
-    result = await run(step)
+    tried, result = await run(step)
+    elsewhere = _left_elsewhere(step, tried)
 
     lacks_room = bool(result.failed) and all(isinstance(error, QuotaExceeded) for _, error in result.failed)
     if delete and phase is Phase.RESTORE and lacks_room:  # the added files must go first, so the rest is one step
         found = await _collect(call, call.text("seen"))
         rest = [each for each in found if each.before is None or each.name > step[-1].name]
-        last = await run([*(each for each, _ in result.failed), *rest])
+        retried, last = await run([*(each for each, _ in result.failed), *rest])
         result = evolve(last, restored=result.restored + last.restored)
-        return await answer_of(call, before, step + rest, result) | {"spared": last.kept > 0}
+        answer = await answer_of(call, before, [*{each.name: each for each in tried + retried}.values()], result)
+        return answer | {"spared": last.kept > 0, "elsewhere": elsewhere + _left_elsewhere(rest, retried)}
 
-    answer = await answer_of(call, before, step, result)
+    answer = await answer_of(call, before, tried, result) | {"elsewhere": elsewhere}
     if result.failed and phase is Phase.RESTORE:
         phase = Phase.SPARE
     if len(step) == STEP:
@@ -250,6 +340,7 @@ async def answer_of(call: Call, before: Moment, differences: list[Difference], r
         "restored": sum(each.before is not None for each in files),
         "deleted": sum(each.before is None for each in files) if result.deleted else 0,
         "spared": False,
+        "elsewhere": 0,
         "failed": len(failed),
         "failures": [_failure(*each) for each in result.failed[:MAX_FAILURES]],
         "back": back if result.restored or result.deleted else None,

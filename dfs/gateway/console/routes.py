@@ -17,7 +17,20 @@ from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
 from dfs.codec.text import pasted
-from dfs.gateway.console import access, archive, details, files, home, past, search, settings, sharing, sign_on, trash
+from dfs.gateway.console import (
+    access,
+    archive,
+    details,
+    files,
+    home,
+    past,
+    rights,
+    search,
+    settings,
+    sharing,
+    sign_on,
+    trash,
+)
 from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json
 from dfs.gateway.console.cluster import backup, growth, health, notifications
 from dfs.gateway.console.https import way_to_https
@@ -76,6 +89,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST add-backup": backup.add,
     "POST target-keys": backup.set_keys,
     "GET backup-target": backup.stored_target,
+    "GET backup-history": backup.history,
     "POST leave-out": backup.leave_out,
     "POST copy-now": backup.copy_now,
     "GET notifications": notifications.targets,
@@ -98,7 +112,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST rename": files.rename,
     "POST move": files.move,
     "POST delete": files.delete,
-    "POST remove-bucket": files.remove_bucket,
+    "POST end-delete": files.end_delete,
     "POST restore-bucket": files.restore_bucket,
     "GET moment": past.find_moment,
     "POST compare": past.compare,
@@ -137,6 +151,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST key": access.add_key,
     "POST temporary-key": sign_on.temporary_key,
     "POST revoke": access.revoke_key,
+    "GET rights": rights.of_user,
     "POST rights": access.change_rights,
     "POST attach": access.attach,
     "POST enable": access.enable,
@@ -214,7 +229,8 @@ class Console:
         try:
             response = await self._route(request)
         except (HttpError, DFSError, S3Error, SettingError) as error:
-            return _refusal(error, request.origin.advice)
+            refusal = _refusal(error, request.origin.advice)
+            return sharing.as_page(request, refusal) if request.path.startswith(SHARE) else refusal
         response.headers = HEADERS | response.headers
         response.refusal = _refusal
         return response

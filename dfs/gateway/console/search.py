@@ -22,7 +22,7 @@ ENOUGH_SECONDS = 1.0  # a request begins no further page after this time
 MAX_TEXT = 1024  # characters
 
 
-def _folded(text: str) -> str:
+def folded(text: str) -> str:
     """The text without differences of case, or of how an accent is encoded: macOS stores it as a character."""
     return unicodedata.normalize("NFC", text.casefold())
 
@@ -35,7 +35,7 @@ def _matches(info: FileInfo, previous: str, folder: str, wanted: str) -> Iterato
     :param previous: the name before this one.  The folders that both lie in were yielded with that.
     :param wanted: the folded text.
     """
-    if wanted not in _folded(info.name[len(folder) :]):
+    if wanted not in folded(info.name[len(folder) :]):
         return
     reach = wanted.removesuffix("/").count("/") + 1  # parts of a name that the text spans
     *folders, base = info.name[len(folder) :].split("/")
@@ -43,7 +43,7 @@ def _matches(info: FileInfo, previous: str, folder: str, wanted: str) -> Iterato
     name = folder
     for count, part in enumerate(parts, start=1):
         name += part
-        if wanted not in _folded("".join(parts[max(0, count - reach) : count])):
+        if wanted not in folded("".join(parts[max(0, count - reach) : count])):
             continue
         if not name.endswith("/"):
             yield entry_of(info)
@@ -60,7 +60,7 @@ async def find(call: Call) -> Document:
     text = call.text("text").strip()
     if not text.strip("/") or len(text) > MAX_TEXT:
         raise HttpError(400, f"Type a part of a name, of at most {MAX_TEXT:,} characters.")
-    wanted = _folded(text.lstrip("/"))
+    wanted = folded(text.lstrip("/"))
     after = call.optional("after")
     fs = past.reader(call, folder)
     seconds = call.services.runtime.reactor.seconds

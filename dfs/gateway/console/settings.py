@@ -56,6 +56,7 @@ from dfs.protocol.redundancy import (
 )
 from dfs.protocol.rights.rules import right_names
 from dfs.protocol.values import LockMode, Properties
+from dfs.runtime.concurrency import next_or
 from dfs.runtime.units import SIZES, format_duration, parse_age, parse_size
 
 OFFERED = [Scheme.parse(word) for word in ("4+2", "3+2", "2+2", "2+1", "3", "2", "1")]
@@ -187,13 +188,14 @@ async def overview(call: Call) -> Document:
     folder = _bucket(call)
     info = await fs.folders.info(folder)
     user = await principal_of(fs.users)
+    if not user.may(Right.LIST, folder):
+        raise HttpError(403, "Only those who may list the whole bucket see its settings.")
     snapshots = await past.snapshots_of(fs, folder)
     settings = info.settings
     if not (info.exists or snapshots or settings.history.window_ms):
         raise HttpError(404, "There is no such bucket. If it was deleted, look for it under Deleted.")
-    usage = expiry = None
-    if user.may(Right.LIST, folder):
-        usage = await anext(fs.folders.usage(folder), Usage(folder, 0, 0, None))
+    usage = await next_or(fs.folders.usage(folder), Usage(folder, 0, 0, None))
+    expiry = None
     with suppress(PermissionDenied):
         expiry = [_expiry_document(rule) for rule in with_ids(await fs.folders.expiry(folder))]
     may = {name: user.may(Right[name.upper()], folder) for name in ("manage", "delete", "write")}
@@ -203,7 +205,7 @@ async def overview(call: Call) -> Document:
     return {
         "exists": info.exists,
         "may": {"admin": user.admin, **may},
-        "usage": usage and usage_document(usage),
+        "usage": usage_document(usage),
         "past": asdict(info.past),
         "public": _rule_documents(settings.public.rules(folder)),
         "cors": {"rules": [asdict(rule) for rule in cors], "origins": origins_of(cors)},
@@ -441,8 +443,10 @@ async def confirm_deletes(call: Call) -> Document | None:
     if not 0 < held < 1 << 63:
         raise HttpError(400, "The mirror holds no deletes back. Reload the page.")
     if not call.is_confirmed:
-        deleted = f"This deletes {count(held, 'file')} at the target, which may hold the last copy."
-        return {"ask": f"{deleted} If they went by mistake, restore them first."}
+        deleted = f"This deletes {count(held, 'file')} at the target, or overwrites them. It may hold the last copy."
+        if (await call.fs.mirrors.find(name)).details.is_repository:
+            deleted = f"This lets {count(held, 'former file')} expire at the target. It may hold the last copy."
+        return {"ask": f"{deleted} If you did not mean that, restore them first."}
     await call.fs.mirrors.confirm(name, count=held)
     return None
 

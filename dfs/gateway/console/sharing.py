@@ -3,6 +3,7 @@ gives away what is stored under that name later.
 """
 
 from contextlib import suppress
+from html import escape
 from urllib.parse import quote
 
 from attrs import evolve
@@ -17,6 +18,16 @@ from dfs.gateway.http import HttpError, Request, Response
 SHARE = "/_share/"
 SHOWN = files.MEDIA | {"pdf": "application/pdf"}
 """The types that a link opens in the browser, by extension.  A browser runs none of them as a page of the console."""
+DEAD_LINK = """<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width">
+<title>This link does not work · dfs</title>
+<link rel="icon" href="data:,">
+<link rel="stylesheet" href="{top}_console/console.css">
+<main><div class="stack narrow"><h1>This link does not work</h1><p>{reason}</p></div></main>
+</html>
+"""
 
 
 def token_in(address: str) -> str:
@@ -50,6 +61,14 @@ async def shared(request: Request, fs: Client, file_id: int) -> Response:
             response.headers |= _to_show(file.info.name)
             return response
     raise HttpError(404, "This file was deleted or replaced. Ask for a new link.")
+
+
+def as_page(request: Request, refusal: Response) -> Response:
+    """A link's refusal as a page, if a browser asks.  A phone shows plain text too small to be read."""
+    if "text/html" not in request.headers.get("accept", "") or not isinstance(refusal.body, bytes):
+        return refusal
+    page = DEAD_LINK.format(top="../" * (request.path.count("/") - 1), reason=escape(refusal.body.decode().strip()))
+    return Response(refusal.status, refusal.headers | {"Content-Type": "text/html; charset=utf-8"}, page.encode())
 
 
 def _to_show(name: str) -> dict[str, str]:

@@ -20,11 +20,12 @@ from dfs.client.past.undo import Difference
 from dfs.codec.record import record
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, each_entry, versions_in
+from dfs.gateway.console.search import folded
 from dfs.gateway.http import HttpError
 from dfs.health.words import sentence_of, trash_warning
 from dfs.protocol.messages import FileInfo, Right, TrashOrder, Version, VersionPage
 from dfs.protocol.messages.folders import top_folder
-from dfs.runtime.concurrency import gather, pause
+from dfs.runtime.concurrency import gather, next_or, pause
 
 MAX_FILES = 60_000  # that one request holds at a time
 MAX_TRASHED = 200_000  # the newest, that one search reads
@@ -92,23 +93,23 @@ class _Search:
                     self.is_cut = True
                     break
                 inspected += 1
-                if each.info.name.startswith(self._folder) and text in each.info.name.casefold():
+                if each.info.name.startswith(self._folder) and text in folded(each.info.name):
                     found.append(each)
-        hidden = [each async for each in self._behind_markers(after, MAX_VERSIONS) if text in each.info.name.casefold()]
+        hidden = [each async for each in self._behind_markers(after, MAX_VERSIONS) if text in folded(each.info.name)]
         return sorted([*found, *hidden], key=lambda each: -each.at_ms)
 
     async def all(self, after: str = "") -> AsyncIterator[Gone]:
         """Yield all deleted files whose names follow ``after``, in the order of their names."""
         hidden = self._behind_markers(after, None)
-        waiting = await anext(hidden, None)
+        waiting = await next_or(hidden, None)
         async for each in self._in_trash(self._folder, TrashOrder.BY_NAME, after):
             while waiting and waiting.info.name < each.info.name:
                 yield waiting
-                waiting = await anext(hidden, None)
+                waiting = await next_or(hidden, None)
             yield each
         while waiting:
             yield waiting
-            waiting = await anext(hidden, None)
+            waiting = await next_or(hidden, None)
 
     async def _in_trash(self, prefix: str, order: TrashOrder, after: str = "") -> AsyncIterator[Gone]:
         call = self._call
@@ -204,7 +205,7 @@ async def _rows(call: Call, gone: list[Gone], search: str) -> list[Row]:
         if number % 1000 == 999:
             await pause(call.services.runtime.reactor, 0.0)  # other requests get their turn
         name = each.info.name
-        above = [folder for folder in _folders_above(name) if each.at_ms and search in folder.casefold()]
+        above = [folder for folder in _folders_above(name) if each.at_ms and search in folded(folder)]
         of_folders = (latest[folder] for folder in above if folder in latest)
         if row := next((row for row in of_folders if row.oldest.at_ms - each.at_ms <= DELETION_GAP_MS), None):
             row.files.setdefault(name, each)
@@ -242,7 +243,7 @@ async def deleted(call: Call) -> Document:
     """List the deleted files and folders whose names contain ``search``.  If the answer has ``stopped_at``, another
     call can go on ``after`` that name.
     """
-    text = call.text("search").casefold()
+    text = folded(call.text("search"))
     search = _Search(call, "")
     rows = await _rows(call, await search.newest(text, call.request.query.get("after", "")), text)
     shown = await gather(call.services.runtime.reactor, (_row_document(call.fs, row) for row in rows[:MAX_ROWS]))

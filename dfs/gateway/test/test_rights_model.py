@@ -14,9 +14,10 @@ from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.past.history import view_of
 from dfs.gateway.test.attempts import policy
 from dfs.gateway.test.test_rights import RightsCase
-from dfs.mount.files import Files, WriteOptions
+from dfs.mount.files import Files
 from dfs.mount.inodes import Inodes
 from dfs.mount.namespace import Namespace
+from dfs.mount.sending import WriteOptions
 from dfs.protocol import messages as m
 from dfs.test.marks import slow
 
@@ -190,7 +191,7 @@ class Visitor:
         namespace, inode = Namespace(self.fs, inodes, files), inodes.root
         with contextlib.suppress(PermissionError, FileNotFoundError, PermissionDenied):
             for part in ".snapshot", label, "x":
-                inode = self.do(namespace.look_up(inode, part, False))
+                inode = self.do(namespace.lookup.look_up(inode, part, False))
             return self.do(files.read(self.do(files.open(inode, os.O_RDONLY)), 0, 100))
 
 

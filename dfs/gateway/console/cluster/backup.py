@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from attrs import evolve
+from attrs import asdict, evolve
 
 from dfs.client.backup.key_text import cluster_title, key_text, restore_command
 from dfs.client.backup.mirrors import Target
@@ -18,6 +18,7 @@ from dfs.client.results import TargetTest
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.console.hints import sentence
 from dfs.gateway.http import HttpError
+from dfs.protocol.messages import BackupHistory
 
 MAX_BUCKETS = 1000  # that the page offers to leave out
 
@@ -142,6 +143,14 @@ async def stored_target(call: Call) -> Document:
         "lost": f"dfs mirror restore {shlex.quote(name)} --lost",
         "all": restore_command(target) if is_whole else "",
     }
+
+
+async def history(call: Call) -> Document:
+    """The snapshots of a repository, as its runner has last noted them.  The target is not asked."""
+    await _require_admin(call)
+    name = call.text("name")
+    found = (await call.fs.mirrors.find(name)).details.history or BackupHistory()
+    return asdict(found) | {"command": f"dfs mirror times {shlex.quote(name)}"}
 
 
 async def set_keys(call: Call) -> None:

@@ -25,10 +25,10 @@ from dfs.health import Advice, Health, Tone, Verdict
 from dfs.health.advice import needs_owner
 from dfs.health.capacity import room_sentences
 from dfs.health.layout import Layout, layout_of
-from dfs.health.survival import metadata_fate, metadata_sentence
+from dfs.health.survival import metadata_fate, metadata_sentence, whole_backup
 from dfs.health.words import count, joined, scheme_name
 from dfs.protocol.errors import DFSError, Unavailable
-from dfs.protocol.messages import NodeChange, Overview
+from dfs.protocol.messages import BACKUP_NAME, NodeChange, Overview
 from dfs.runtime.concurrency import pause
 from dfs.runtime.locks import Lock, locked
 from dfs.runtime.units import format_size
@@ -212,34 +212,45 @@ async def what_if(call: Call) -> Document:
         command = shlex.join(["dfs", "whatif", "--lose", ",".join(sorted(names))])
         return {"headline": "Counting so many chunks takes a while.", "detail": "Use this command:", "command": command}
 
-    fold = WhatIf(lambda node: node.name in names, places=0)
+    present, others = (WhatIf(lambda node: node.name in names, places=0) for _ in range(2))
     groups = Counter[picture.Group]()
     failed = {disk.name for disk in layout.disks if disk.is_lost and not disk.is_counted}
     lost = names | failed
     in_doubt = {disk.name for disk in layout.disks if disk.is_in_doubt}
     async for part in _paced_survey(call.fs, call.services.runtime.reactor):
+        fold = others if part.is_past or part.info.name == BACKUP_NAME else present
         fold.take(part.without(failed) if failed else part)
         groups.update(picture.group_after(part, chunk, lost, in_doubt) for chunk in part.chunks)
 
     hosts = {host for host, own in layout.machines.items() if all(disk in disks for disk in own)}
     left = sum(not disk.is_lost and disk not in disks for disk in layout.disks)
-    metadata = metadata_fate(layout, layout.members_on(hosts, disks), left, fold.backups, fold.backups_left)
+    mirror = whole_backup(health.mirrors)
+    metadata = metadata_fate(layout, layout.members_on(hosts, disks), left, others.backups, others.backups_left, mirror)
 
-    losses = fold.losses
+    losses = present.losses
     if losses.files_lost:
         files = count(losses.files_lost, "file")
     else:
         files = "no further file" if losses.already_lost else "no file"
     return {
         "headline": f"Without {layout.phrase(disks)}, {files} would be lost.",
-        "detail": f"{_aftermath(losses)} {metadata}".strip(),
+        "detail": joined(_aftermath(losses, others.losses, mirror), metadata),
         "lines": picture.drawing(picture.counted_bands(groups, gap="doubt"), layout, "Chunks after that loss"),
     }
 
 
-def _aftermath(losses: Losses) -> str:
-    exposed = f"{count(losses.files_single, 'file')} would not survive a further loss. " if losses.files_single else ""
-    return exposed + (f"{format_size(losses.to_copy)} would have to be healed." if losses.to_copy else "")
+def _aftermath(present: Losses, others: Losses, mirror: str) -> str:
+    """:param others: of the trash, the history and the backups of the metadata."""
+    sentences = []
+    if present.files_lost and mirror:
+        sentences.append(f"Those that the backup {mirror} has could be restored.")
+    if past := others.past_files_lost:
+        sentences.append(f"The trash and the history would lose {count(past, 'file')}.")
+    if present.files_single:
+        sentences.append(f"{count(present.files_single, 'file')} would not survive a further loss.")
+    if to_copy := present.to_copy + others.to_copy:
+        sentences.append(f"{format_size(to_copy)} would have to be healed.")
+    return joined(*sentences)
 
 
 async def change_node(call: Call) -> Document:

@@ -11,16 +11,21 @@ from dfs.client.errors import FileExists, PreconditionFailed
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.protocol.messages import Notifications, NotifyTarget
 
+SHOWN_END = 3  # characters
+
 
 def _shown(target: NotifyTarget) -> str:
     """A target without what may be a password: the arguments of a command, or the login, the path and the query of
-    a URL.  Even a short path can be one, such as a topic of ntfy.
+    a URL.  Even a short path can be one, such as a topic of ntfy.  The end of a long path is shown, to tell the
+    webhooks of one service apart.
     """
     if target.is_command:
         program = re.match(r"\s*([\w./-]+)(?:\s|$)", target.text)
         return target.text if program and not target.text[program.end() :] else f"{program[1] if program else ''} ..."
     without_login = re.sub(r"(?<=://)[^/?#]*@", "***@", target.text, count=1)
-    return re.sub(r"(://[^/?#]*[/?#]).+", r"\1***", without_login, count=1)
+    path = re.search(r"://[^/?#]*/([^?#]*)", without_login)
+    end = path[1][-SHOWN_END:] if path and len(path[1]) >= 4 * SHOWN_END else ""
+    return re.sub(r"(://[^/?#]*[/?#]).+", lambda found: f"{found[1]}***{end}", without_login, count=1)
 
 
 def _document(found: Notifications) -> Document:

@@ -24,6 +24,7 @@ async function load() {
   const { users, groups, policies, buckets, more } = await get("access");
   const focused = document.activeElement.ariaLabel;
   const user = users.find((each) => each.name === current) ?? users[0];
+  const rights = user && !role(user) && await get("rights", { name: user.name });
   const open = async (name) => {
     current = name;
     await load();
@@ -37,7 +38,7 @@ async function load() {
         role(each) || [each.rules.map((rule) => h("div", {}, place(rule))),
           each.policies.map((policy) => h("div", {}, `policy ${policy}`)),
           each.groups.map((group) => h("div", {}, `group ${group}`))]))))),
-    user && userDetails(user, policies),
+    user && userDetails(user, policies, rights),
     h("div.stack", {},
       h("div.row", {}, h("h2", {}, "Groups"), button("New group", newGroup)),
       groups.length ? table(["Name", "Members", "Policies"], groups.map((each) => groupRow(each, users, policies)))
@@ -55,7 +56,8 @@ async function load() {
 }
 
 const change = (action, body) => post(action, body).finally(load);
-const role = (user) => (user.admin ? "everything, as an admin" : user.gateway && "everything, as a gateway");
+const role = (user) => (user.admin && "everything, as an admin") || (user.gateway && "everything, as a gateway")
+  || (user.is_invitation && "nothing but let one new machine join, as an invitation");
 const place = ({ prefix }) => (prefix ? named(prefix.endsWith("/") ? prefix : `${prefix}*`) : "all files");
 const ruleFields = () => [
   field("Bucket or folder", { name: "folder", list: "buckets", placeholder: "empty: all files" }),
@@ -132,7 +134,30 @@ function attached({ name, policies: own }, policies) {
   ];
 }
 
-function userDetails(user, policies) {
+/** What a user can really do. Rights with the same outcome and reason share a line. */
+function outcomes({ places, more }) {
+  const line = (same) => h("p", {}, same[0].allowed ? "May " : "May not ", same.map(({ right }) => right).join(", "),
+    h("br"), h("small", {}, same[0].why));
+  const lines = (rights) => [...Map.groupBy(rights, ({ allowed, why }) => allowed + why).values()].map(line);
+  const where = (each) => (each.pattern ? named(each.pattern) : place(each));
+  const rows = places.map((each) => h("tr", {}, cells(where(each), lines(each.rights))));
+  return [
+    h("h3", {}, "In effect"),
+    places.length ? table(["In", "What, and why"], rows, "effect")
+      : h("p.soft", {}, "No rule or policy gives a right to a whole folder."),
+    more && h("p.soft", {}, prose("There are more folders. `dfs user why` tells the rights to any name.")),
+  ];
+}
+
+/** Say whether a user has a right now. A change of the user's own rule may not decide that. */
+async function outcomeOf(name, word, rule, isTicked) {
+  const { places } = await get("rights", { name, prefix: rule.prefix });
+  const { allowed = false, why } = places[0]?.rights.find(({ right }) => right === word) ?? {};
+  const verb = allowed ? (isTicked ? "may" : "may still") : "may not";
+  return [`${name} ${verb} ${word} in `, place(rule), allowed !== isTicked && why && `: ${why}`];
+}
+
+function userDetails(user, policies, rights) {
   const { name } = user;
   // One right at a time, so that a page that is out of date gives back nothing that another admin took away.
   const allow = (prefix, rights, on) => change("rights", { name, prefix, rights, on });
@@ -140,7 +165,7 @@ function userDetails(user, policies) {
     type: "checkbox", checked: (rule.rights & bit) > 0, "aria-label": `${word} in ${rule.prefix || "all files"}`,
     onchange: async ({ target: { checked } }) => {
       await allow(rule.prefix, bit, checked);
-      toast([`${name} may ${checked ? "" : "not "}${word} in `, place(rule)], () => allow(rule.prefix, bit, !checked));
+      toast(await outcomeOf(name, word, rule, checked), () => allow(rule.prefix, bit, !checked));
     },
   });
   const addRule = () => dialog(`Let ${name} use more`, ruleFields(), "Allow",
@@ -158,6 +183,7 @@ function userDetails(user, policies) {
         cells(place(rule), ...Object.entries(RIGHTS).map(([word, bit]) => tick(rule, word, bit))))), "rights"),
       h("p", {}, button("Add a folder", addRule, "bare")),
       attached(user, policies),
+      outcomes(rights),
     ],
     h("h3", {}, "Keys"),
     name === "admin" &&

@@ -55,11 +55,12 @@ export function rename(entry) {
   const value = lastPart(entry.name).replace(/\/$/, "");
   const input = field("New name", { name: "name", value, required: true, dir: "auto" });
   dialog("Rename", input, "Rename", ({ name }) => name === value || giveName(entry, name, true));
+  if (!isFolder(entry) && value.lastIndexOf(".") > 0) input.control.setSelectionRange(0, value.lastIndexOf("."));
 }
 
 /** Rename an entry within its folder. Returns false if the user declines the gateway's question. */
 async function giveName({ name: source, version }, name, mayUndo) {
-  const body = { source, version, parent: parentOf(source), name };
+  const body = { source, version, parent: parentOf(source), name, is_exact: !mayUndo };
   let answer = await post("rename", body);
   if (answer.ask) {
     if (!(await agree("Rename it?", h("p", {}, answer.ask), "Rename"))) return false;
@@ -79,12 +80,15 @@ async function survey(chosen) {
   let trash;
   await work.run(async () => {
     for (const { name } of chosen.filter(isFolder)) {
-      if (!work.goesOn()) return;
-      const { entries, after } = await list(name, { deep: "yes" });
-      if (after) throw new Error(`${name} has too many files for this page. Use dfs rm -r.`);
-      files.push(...entries.reverse());  // a folder's marker goes last
-      work.advance(entries.length);
+      let page = { after: "" };
+      do {
+        if (!work.goesOn()) return;
+        page = await get("files", { folder: name, deep: "yes", after: page.after });
+        files.push(...page.entries);
+        work.advance(page.entries.length);
+      } while (page.after);
     }
+    files.reverse();  // a folder's marker goes last
     trash = await get("retention");
     if (work.goesOn() && !files.length) throw new Error("It was deleted or moved meanwhile.");
   });
@@ -94,8 +98,11 @@ async function survey(chosen) {
   return null;
 }
 
-/** Delete the selection: files at once if that can be undone. Otherwise, and for folders, ask the user first. */
-export async function remove(chosen) {
+/**
+ * Delete the selection: files at once if that can be undone. Otherwise, and for folders, ask the user first. Undo also
+ * restores what `earlier` tries have deleted.
+ */
+export async function remove(chosen, earlier = { done: [], moments: [] }) {
   const found = await survey(chosen);
   if (!found) return;
   const { files, keep_ms: kept, room, warning } = found;
@@ -112,14 +119,24 @@ export async function remove(chosen) {
   ], "Delete");
   if (!isAgreed) return;
 
-  const work = new Work("Deleting…", files.length), moments = [];
+  const work = new Work("Deleting…", files.length), moments = [...earlier.moments];
   await work.run(async () => {
-    for (const folder of buckets) moments.push({ folder, moment: (await get("moment", { folder, when: "now" })).token });
+    for (const folder of buckets.filter((name) => !moments.some((each) => each.folder === name))) {
+      moments.push({ folder, moment: (await get("moment", { folder, when: "now" })).token });
+    }
     await work.send("delete", files);
-    for (const folder of buckets) await post("remove-bucket", { folder });  // one that still has files stays
+    const isEmptied = work.isWhole;
+    for (const { name } of chosen.filter(isFolder)) {
+      if (!isEmptied && !buckets.includes(name)) continue;
+      const { remains } = await post("end-delete", { folder: name });
+      if (remains && isEmptied) work.advance(0, [{ name, reason: "The folder is still there, with files that came meanwhile." }]);
+    }
   });
-  work.tell([work.isWhole ? described(chosen) : filesOf(work.done, files), " deleted"],
-    kept && work.done.length && (() => undelete(work.done, moments)));
+  const done = [...earlier.done, ...work.done];
+  work.tell([work.isWhole ? described(chosen) : filesOf(work.done, files), " deleted"], {
+    undo: kept && done.length && (() => undelete(done, moments)),
+    again: () => remove(work.restOf(chosen), { done, moments }),
+  });
 }
 
 /**
@@ -138,7 +155,8 @@ async function undelete(files, moments) {
     }
     await work.send("restore", [...rest]);
   });
-  work.tell(work.isWhole && files.every(isFolder) ? "Restored" : `${filesOf(work.done, files)} restored`);
+  work.tell(work.isWhole && files.every(isFolder) ? "Restored" : `${filesOf(work.done, files)} restored`,
+    { again: () => undelete(work.restOf(files), moments) });
 }
 
 /** A note for an address that others cannot reach. */

@@ -4,15 +4,18 @@ import { get, post } from "./api.js";
 import { followHealth, health } from "./health.js";
 import { bucketTitle, mirrorButtons, mirrorState } from "./mirrors.js";
 import {
-  agree, button, choice, copyable, dialog, field, fill, form, h, named, option, prose, size, toast, update,
+  agree, button, cells, choice, copyable, count, date, dialog, field, fill, form, h, named, number, option, prose, size,
+  table, tag, toast, update,
 } from "./ui.js";
 
 const KEY_FILE = "backup.key";
+const DAY = 86400e3;
 
 export async function backupPage(root, signal) {
   const { buckets } = await get("backup-buckets");
   const verdict = h("div.verdict"), list = h("section.stack"), adding = h("section.stack");
   const drawForm = (newName) => fill(adding, h("h2", {}, "Add a backup"), addForm(buckets, newName, drawForm));
+  const histories = new Map();
   let hadKey = false;
   function draw() {
     if (!health || signal.aborted) return;
@@ -24,14 +27,33 @@ export async function backupPage(root, signal) {
       h("p", {}, "A backup keeps a copy of all buckets and users in another place, and dfs tests it each week."));
     list.hidden = !mirrors.length;
     update(list, h("h2", {}, health.stale ? "Mirrors, as they were when the cluster last answered" : "Mirrors"),
-      h("ul.advice.mirrors", {}, mirrors.map((each) => row(each, buckets))));
+      h("ul.advice.mirrors", {}, mirrors.map((each) => row(each, buckets, histories.get(each.name)))));
+  }
+  async function refresh() {
+    draw();
+    if (!health || health.stale) return;
+    const ask = async ({ name }) => histories.set(name, await get("backup-history", { name }));
+    await Promise.allSettled(health.mirrors.filter((each) => each.is_repository).map(ask));  // an outage keeps the last
+    draw();
   }
   fill(root, h("div.growth", {}, verdict, h("div.pair", {}, list, adding)));
-  followHealth(draw, signal);
-  draw();
+  followHealth(refresh, signal);
+  await refresh();
 }
 
-function row(mirror, buckets) {
+/** How far a backup reaches back, and its snapshots. */
+function snapshots({ count: all, listed, command }) {
+  const oldest = listed.at(-1).time_ms, days = Math.floor((listed[0].time_ms - oldest) / DAY);
+  const rows = listed.map((each) => h("tr", {}, cells([date(each.time_ms), " ", each.is_held && tag("held")],
+    number(each.files), size(each.size), size(each.added))));
+  return h("details.snapshots", { "data-key": JSON.stringify([all, listed]) },
+    h("summary", {}, `${count(all, "snapshot")} can be restored, back to ${date(oldest)}`,
+      days > 0 && ` (${count(days, "day")})`),
+    table(["Time", "Files", "Size", "Added"], rows),
+    all > listed.length && [h("p.soft", {}, "This command lists the times between these too:"), copyable(command)]);
+}
+
+function row(mirror, buckets, history) {
   const { name } = mirror;
   async function copyNow() {
     await post("copy-now", { name });
@@ -41,7 +63,7 @@ function row(mirror, buckets) {
   const canCopyNow = hasWaitingChanges && Boolean(mirror.machine) && !["absent", "writing"].includes(mirror.disk);
   // The key changes with the buttons and with what they act on, so that no button keeps the listener of another.
   const key = JSON.stringify([name, mirror.left_out, canCopyNow, mirror.held_deletes, mirror.target]);
-  return h("li", {}, mirrorState(mirror), h("div.row", { "data-key": key },
+  return h("li", {}, mirrorState(mirror), h("div", {}, history?.count && snapshots(history)), h("div.row", { "data-key": key },
     canCopyNow && button("Copy now", copyNow, "bare"),
     mirror.folder === "*" && button("Choose buckets", () => chooseBuckets(mirror, buckets), "bare"),
     mirror.is_stored && button("Restore", () => showRestore(name), "bare"),
@@ -104,7 +126,8 @@ function freeName(stem, newName, number = 1) {
 function addForm(buckets, newName, added) {
   const machines = (health.picture?.machines ?? []).map(({ name }) => [name, name]);
   const noHistory = option({ type: "checkbox" }, "Accept a bucket without history",
-    "A file that is overwritten here is then lost there too. Cloudflare R2 and Garage need this.");
+    "A file that is overwritten here is then lost there too. Without encryption, Cloudflare R2 and Garage need this.");
+  noHistory.hidden = true;  // an encrypted backup has its history in its snapshots
   const service = h("fieldset", {},
     field("Bucket at the service", { name: "bucket", required: true, placeholder: "backup" }),
     field("URL of the service (empty for Amazon)", { name: "endpoint_url", placeholder: "https://s3.example.com" }),
@@ -114,8 +137,9 @@ function addForm(buckets, newName, added) {
     field("Folder on the server", { name: "folder", required: true, placeholder: "/mnt/usb" }),
     machines.length > 1 && choice("Machine that has the folder", "machine", machines));
   const name = field("Name of the mirror", { name: "name", required: true });
-  const encrypt = option({ type: "checkbox", name: "encrypt", checked: true }, "Encrypt the files",
-    "Names and sizes stay visible. Without the backup key nothing can be restored.");
+  const onchange = () => { noHistory.hidden = encrypt.control.checked; };
+  const encrypt = option({ type: "checkbox", name: "encrypt", checked: true, onchange }, "Encrypt the files",
+    "That hides their names too. Without the backup key nothing can be restored.");
   const hasKey = Boolean(newName) || health.mirrors.some((each) => each.folder === "*");
   const savedKey = field(`Backup key that you saved${hasKey ? " for your other backups" : " (empty for a new one)"}`,
     { name: "key", type: "password", required: hasKey, placeholder: `The last line of ${KEY_FILE}` });
@@ -135,10 +159,11 @@ function addForm(buckets, newName, added) {
   function wanted() {
     const values = Object.fromEntries(new FormData(node));
     const address = values.folder ?? `s3://${values.bucket.trim().replace(/^s3:\/\//, "")}`;
-    const history = service.disabled || !noHistory.control.checked;
+    const history = service.disabled || noHistory.hidden || !noHistory.control.checked;
     return { ...values, address, encrypt: encrypt.control.checked, history, leave_out: checkedIn(boxes) };
   }
   async function test() {
+    fill(node.querySelector("[role=alert]"));  // the error of an earlier try
     fill(outcome, h("p.soft", {}, "Testing the target…"));
     try {
       const { warning, messages } = await post("test-target", wanted());

@@ -97,6 +97,7 @@ class DeletedPage {
   }
 }
 
+const stillListed = () => h("p", {}, "What was not restored is still listed here, so you can try it again.");
 const restoreFile = ({ name, version }) => post("restore", { files: [{ name, version }] });
 const restoreFolder = (work, { name, first, at }) => work.steps("restore-folder", { folder: name, first, last: at });
 
@@ -106,7 +107,8 @@ async function restoreOne(entry) {
       [". ", h("a", { href: settingsLink(entry.name) }, "Check its settings")];
     const work = new Restore(entry.files);
     await work.run(() => restoreFolder(work, entry));
-    return work.report(entry.name, [""], [" in ", h("a", { href: folderLink(entry.name) }, named(entry.name)), settings]);
+    const where = [" in ", h("a", { href: folderLink(entry.name) }, named(entry.name)), settings];
+    return work.report({ folder: entry.name, names: [""], where, note: stillListed() });
   }
   if (!entry.replaced_by) return restoreMany([entry]);
   const parent = parentOf(entry.name), value = lastPart(entry.name).replace(/(\.[^./]*)?$/, " (restored)$1");
@@ -143,5 +145,5 @@ async function restoreMany(entries) {
       });
     }
   });
-  work.report();
+  work.report({ note: stillListed() });
 }

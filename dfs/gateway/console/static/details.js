@@ -11,8 +11,11 @@ const PREVIEW = 16384;  // bytes of a text
 
 const problem = (error) => h("p.error", {}, error.message);
 
-/** Build the pane of a file. `moment` is a token, or "" for the present. `rules` say what is public. */
-export function detailsPane(file, { moment, rules, actions, close }) {
+/**
+ * Build the pane of a file. `moment` is a token, or "" for the present. `rules` say what is public. A picture or a video
+ * has a function that can `enlarge` it.
+ */
+export function detailsPane(file, { moment, rules, actions, close, enlarge }) {
   const known = h("div", {}, basics(file, {})), shown = h("div"), versions = h("section.stack.tight");
   get("details", { name: file.name, moment }).then(async (found) => {
     fill(known, basics(file, found));
@@ -26,7 +29,7 @@ export function detailsPane(file, { moment, rules, actions, close }) {
     isReadable(rules, file.name) && h("div.stack.tight", {},
       h("p", {}, tag("public", "public"), " Anyone can download it from"),
       copyable(publicAddress(session.endpoint, file.name))),
-    known, shown, versions);
+    known, shown, enlarge && button("Fill the screen", enlarge), versions);
 }
 
 function basics(file, { type, modified, link, metadata, tags, lock, storage, sampled }) {
@@ -68,7 +71,8 @@ function pieces({ scheme, coded, pieces, live, spare, chunks, where, shares_disk
 async function preview(file, media, moment) {
   const src = url("file", { name: file.name, version: file.version, moment });
   if (!file.size) return null;
-  if (media) return h(media === "image" ? "img" : media, { src, alt: "Preview", controls: true, preload: "metadata" });
+  if (media === "image") return h("img", { src, alt: "Preview", draggable: "false" });  // a drop would upload it
+  if (media) return h(media, { src, controls: true, preload: "metadata" });
   const head = await request(src, { headers: { Range: `bytes=0-${PREVIEW - 1}` } });
   const bytes = new Uint8Array(await head.arrayBuffer());
   const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.slice(0, 2)] ?? "utf-8";

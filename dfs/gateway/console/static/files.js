@@ -9,10 +9,12 @@ import { move } from "./move.js";
 import { chooseMoment, pastBar, previewRestore, sinceTag, sinceThen } from "./past.js";
 import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
 import { share } from "./share.js";
-import { $, blank, button, count, date, fill, h, named, openDialogs, shortened, size } from "./ui.js";
-import { dropped, upload } from "./uploads.js";
+import { $, blank, button, count, date, fill, h, named, openDialogs, printable, shortened, size, toast } from "./ui.js";
+import { upload, uploadDropped } from "./uploads.js";
+import { isViewable, view } from "./viewer.js";
 
 const COVERED = "covered";  // the state of the browser's history while a file's pane covers the list
+const NO_DROP = "Nothing can be stored in the past. Go back to now, and drop it there.";
 
 /** The text without differences of case, or of how an accent is encoded: macOS stores it as a character. */
 const folded = (text) => text.toLowerCase().normalize();
@@ -90,10 +92,23 @@ export class Folder {
       action();
     });
     on("popstate", () => {  // Back closes a pane that covers the list
-      if (!this.opened || this.coveredAt !== location.hash) return;
+      if (!this.opened || this.coveredAt !== location.hash || history.state === COVERED) return;
       for (const box of openDialogs()) box.close();
       this.close();
     });
+    root.dataset.drop = this.token ? NO_DROP : `Drop to store in ${printable(this.folder) || "Files"}`;
+    on("dragover", (event) => root.classList.toggle("dragging", event.dataTransfer.types.includes("Files")));
+    on("dragleave", () => root.classList.remove("dragging"));
+    on("drop", ({ dataTransfer }) => {
+      root.classList.remove("dragging");
+      if (!dataTransfer.types.includes("Files")) return;
+      if (this.token) toast(NO_DROP);
+      else uploadDropped(this.folder, dataTransfer, this.names());
+    });
+  }
+
+  names() {
+    return new Set(this.entries.map((entry) => entry.name));
   }
 
   keys() {
@@ -152,7 +167,20 @@ export class Folder {
   opener(entry, label = this.base(entry)) {
     const name = shortened(label);
     if (isFolder(entry)) return h("a.open", { href: this.link(entry.name) }, name);
-    return h("button.bare.open", { onclick: () => this.open(entry) }, name);
+    return h("button.bare.open", { onclick: () => (this.mayView(entry) ? this.view(entry) : this.open(entry)) }, name);
+  }
+
+  mayView(entry) {
+    return this.may.read && isViewable(entry);
+  }
+
+  /** Show a picture or a video, and the others of the list in its order. An open pane follows to the last one shown. */
+  view(entry) {
+    view(this.listing.entries.filter(isViewable), entry, this.token, (last, wantsDetails) => {
+      const listed = this.listing.entries.find(({ name }) => name === last.name);  // the list may have been loaded anew
+      this.listing.reveal(listed);
+      if (listed && (wantsDetails || this.opened)) this.open(listed);
+    });
   }
 
   open(entry) {
@@ -185,7 +213,8 @@ export class Folder {
     pane?.remove();
     if (pane && !this.opened && history.state === COVERED) history.back();
     if (!this.opened) return;
-    this.split.append(detailsPane(chosen[0], { moment: this.token, rules: this.rules, actions, close }));
+    const enlarge = this.mayView(chosen[0]) && (() => this.view(chosen[0]));
+    this.split.append(detailsPane(chosen[0], { moment: this.token, rules: this.rules, actions, close, enlarge }));
   }
 
   /** The selected names, relative to the folder. All entries together are the folder itself, "". */
@@ -224,23 +253,13 @@ class PresentFolder extends Folder {
   attach(root, on) {
     super.attach(root, on);
     on("stored", this.reload);
-    on("dragover", (event) => root.classList.toggle("dragging", event.dataTransfer.types.includes("Files")));
-    on("dragleave", () => root.classList.remove("dragging"));
-    on("drop", async (event) => {
-      root.classList.remove("dragging");
-      this.store(await dropped(event.dataTransfer), "dropped");
-    });
-  }
-
-  store(files, way) {
-    upload(this.folder, files, new Set(this.entries.map((entry) => entry.name)), way);
   }
 
   mainButtons() {
     const onchange = ({ target }) => {
       // The path has a / where the name has a backslash.
       const pathOf = (file) => file.webkitRelativePath.slice(0, -file.name.length) + file.name;
-      this.store([...target.files].map((file) => [pathOf(file), file]), "chosen");
+      upload(this.folder, [...target.files].map((file) => [pathOf(file), file]), this.names(), "chosen");
       target.value = "";
     };
     const chooser = h("input", { type: "file", multiple: true, hidden: true, onchange });

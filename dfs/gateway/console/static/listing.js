@@ -3,14 +3,16 @@
 import { button, fill, h, printable, table } from "./ui.js";
 
 const DRAWN = 200;  // rows that are added when the end of the table comes into view
-const byText = new Intl.Collator(undefined, { numeric: true }).compare;
+export const byText = new Intl.Collator(undefined, { numeric: true }).compare;
 const byNumber = (a = 0, b = 0) => a - b;
+const identity = (entry) => `${entry.version ?? entry.at} ${entry.name}`;
 
 export class Listing {
   element = h("div.stack");
   entries = [];
   chosen = new Set();
   #focused;  // the row, the column and the file's version that had the focus last
+  #anchor;  // the identity of the entry that was ticked last, where a range begins
   #end = new IntersectionObserver((seen) => seen.some((each) => each.isIntersecting) && this.#drawMore());
 
   /**
@@ -29,7 +31,6 @@ export class Listing {
   /** Show these entries, or `empty` if there are none. Those that were chosen stay chosen. */
   show(entries, empty) {
     const { key, sign } = this.order, compare = key === "name" ? byText : byNumber;
-    const identity = (entry) => `${entry.version ?? entry.at} ${entry.name}`;
     const chosen = new Set([...this.chosen].map(identity));
     this.entries = entries.toSorted((a, b) => this.rank(a) - this.rank(b) || sign * compare(a[key], b[key]));
     const onchange = () => this.choose(this.all.checked ? this.entries : []);
@@ -87,10 +88,20 @@ export class Listing {
 
   #row(entry) {
     const checked = this.chosen.has(entry), label = `Choose ${printable(this.label(entry))}`;
-    const onchange = () => this.choose(this.chosen.delete(entry) ? [...this.chosen] : [...this.chosen, entry]);
+    const onclick = (event) => this.#tick(entry, event.shiftKey);
     return h(checked ? "tr.chosen" : "tr", {},
-      h("td", {}, h("input", { type: "checkbox", checked, onchange, "aria-label": label })),
+      h("td", {}, h("input", { type: "checkbox", checked, onclick, "aria-label": label })),
       this.columns.map(({ key, cell }) => h(key === "name" ? "td" : "td.number", {}, cell(entry))));
+  }
+
+  /** Choose an entry, or take it out of the choice. A range does the same to all entries from the one ticked last. */
+  #tick(entry, isRange) {
+    const to = this.entries.indexOf(entry);
+    const anchor = isRange ? this.entries.findIndex((each) => identity(each) === this.#anchor) : -1;
+    const from = anchor < 0 ? to : anchor;
+    const range = new Set(this.entries.slice(Math.min(from, to), Math.max(from, to) + 1));
+    this.#anchor = identity(entry);
+    this.choose([...(this.chosen.has(entry) ? this.chosen.difference(range) : this.chosen.union(range))]);
   }
 
   #press(event) {

@@ -89,7 +89,7 @@ addEventListener("unhandledrejection", (event) => {
   if ("status" in event.reason) event.preventDefault();  // a refusal, and no defect of the page
 });
 // A file that is dropped on another page must not replace the console.
-for (const kind of ["dragover", "drop"]) addEventListener(kind, (event) => event.preventDefault());
+for (const kind of ["dragenter", "dragover", "drop"]) addEventListener(kind, (event) => event.preventDefault());
 
 const ticket = location.hash.match(/^#login=(.*)/)?.[1], proof = ticket ? { ticket } : providerAnswer();
 if (proof) history.replaceState(null, "", "#/");

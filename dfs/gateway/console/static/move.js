@@ -47,9 +47,12 @@ export async function move(start, chosen) {
   });
 }
 
-/** `moves` has the entries for each folder. The cluster moves a folder as a whole, so each has a request of its own. */
-async function moveAll(moves, where, mayUndo) {
-  const all = [...moves.values()].flat(), work = new Work("Moving…", all.length);
+/**
+ * `moves` has the entries for each folder. The cluster moves a folder as a whole, so each has a request of its own.
+ * The report and Undo include the entries that `earlier` tries have moved.
+ */
+async function moveAll(moves, where, mayUndo, earlier = []) {
+  const rest = [...moves.values()].flat(), work = new Work("Moving…", rest.length);
   await work.run(async () => {
     for (const [to, entries] of moves) {
       await work.send("move", entries.filter((entry) => !isFolder(entry)), { to });
@@ -57,12 +60,16 @@ async function moveAll(moves, where, mayUndo) {
     }
   });
 
-  const [to] = moves.keys(), back = new Map();
-  for (const entry of work.done) {
+  const [to] = moves.keys(), back = new Map(), all = [...earlier, ...rest], done = [...earlier, ...work.done];
+  for (const entry of done) {
     const from = parentOf(entry.name);
     if (!back.has(from)) back.set(from, []);
     back.get(from).push({ ...entry, name: to + lastPart(entry.name) });
   }
-  const what = work.isWhole ? described(all) : `${number(work.done.length)} of ${count(all.length, "entry", "entries")}`;
-  work.tell([what, " moved ", where], mayUndo && back.size && !back.has("") && (() => moveAll(back, "back", false)));
+  const what = work.isWhole ? described(all) : `${number(done.length)} of ${count(all.length, "entry", "entries")}`;
+  const left = new Map([...moves].map(([folder, entries]) => [folder, work.restOf(entries)]));
+  work.tell([what, " moved ", where], {
+    undo: mayUndo && back.size && !back.has("") && (() => moveAll(back, "back", false)),
+    again: () => moveAll(left, where, mayUndo, done),
+  });
 }

@@ -2,7 +2,7 @@
 
 import { get, post } from "./api.js";
 import { postAgreed } from "./public.js";
-import { button, copyable, count, dialog, field, fill, form, h, named } from "./ui.js";
+import { button, copyable, count, dialog, field, fill, form, h, named, prose } from "./ui.js";
 
 export async function notificationsPage(root) {
   const show = (answer, wasTested = false) => fill(root, page(answer, wasTested, actions));
@@ -37,12 +37,13 @@ function targetList(targets, wasTested, { remove, test }) {
 }
 
 function row({ number, target, is_command, is_heartbeat, name, failure }, wasTested, remove) {
-  const confirm = () => dialog("Stop notifying this target?", h("p", {}, named(target)), "Remove",
+  const confirm = () => dialog(`Stop notifying target ${name || number}?`,
+    [h("p", {}, named(target)), h("p.soft", {}, prose("`dfs notify list` shows the targets in full."))], "Remove",
     () => remove({ number, target, name }));
   const outcome = failure ? h("p.error", {}, `The last attempt failed: ${failure}`)
     : h("p.soft", {}, is_command ? "A command" : is_heartbeat ? "A heartbeat" : name ? "A target of events" : "A webhook",
       wasTested && (name ? ". It answers." : ". The test was delivered."));
-  return h("li", {}, h("div.row", {}, h("code.grow", {}, name && `${name}: `, named(target)),
+  return h("li", {}, h("div.row", {}, h("code.grow", {}, `${name || number}: `, named(target)),
     button("Remove", confirm, "bare")), outcome);
 }
 

@@ -1,14 +1,19 @@
 // Going back in time: choosing a moment, what differs from now, and restoring after a preview.
 
 import { get, post } from "./api.js";
-import { folderLink, timeLink } from "./links.js";
+import { folderLink, lastPart, parentOf, timeLink } from "./links.js";
 import { publicLines, publicRules } from "./public.js";
 import { button, count, dialog, exactDate, field, h, named, option, shortened, sum, tag } from "./ui.js";
 import { Work } from "./work.js";
 
 const SNAPSHOTS = 8;  // that are offered; the settings list all
-const STEPS = { deleted: "comes back", replaced: "gets its old content", properties: "gets its old metadata" };
-const SINCE = { deleted: "deleted", replaced: "replaced", properties: "with new metadata", added: "added" };
+const STEPS = {
+  deleted: "comes back", replaced: "gets its old content", properties: "gets its old metadata", moved: "moves back",
+};
+const SINCE = {
+  deleted: "deleted", replaced: "replaced", properties: "with new metadata", moved: "moved", moved_out: "moved elsewhere",
+  added: "added",
+};
 const words = new Intl.ListFormat("en-GB");
 
 /** The value of a datetime-local input. */
@@ -63,7 +68,7 @@ export function sinceTag(entry, kinds) {
   if (!kinds) return null;
   const [kind, ...others] = Object.keys(kinds);
   if (entry.name.endsWith("/")) return tag(others.length || kind !== "deleted" ? "changes since" : "deletions since");
-  return tag(`${kind === "properties" ? "metadata changed" : kind} since`);
+  return tag(`${kind === "properties" ? "metadata changed" : SINCE[kind]} since`);
 }
 
 /** Show what restoring these names of a folder would do, and do it if the user agrees. The name "" is the folder. */
@@ -78,24 +83,26 @@ export async function previewRestore(folder, names, moment) {
     return dialog(title, [preview, h("p.error", {}, "You may not write here. Ask an admin to restore it.")]);
   }
   dialog(title, [preview, publicLines(rules, folder + (only ?? "")), choices(found, moment)], "Restore",
-    (values) => void restore("delete" in values));
+    (values) => void restore("delete" in values, "copies" in values));
 
-  async function restore(deletes) {
+  async function restore(deletes, copies) {
     const { added = 0 } = found.files, page = location.hash;
     const work = new Restore(sum(Object.values(found.files)) - (deletes ? 0 : added));
-    await work.run(() => work.steps("undo", { ...request, seen: found.seen, delete: deletes }));
+    await work.run(() => work.steps("undo", { ...request, seen: found.seen, delete: deletes, copies }));
     if (location.hash === page && /[?&]at=/.test(page)) location.hash = folderLink(folder);  // back to now
-    work.report(folder, names);
+    work.report({ folder, names, again: () => previewRestore(folder, names, moment) });
   }
 }
 
 /** The first names that differ, each with what a restore does to it. */
 function steps(folder, { first, files, folders }) {
   const others = sum([files, folders].flatMap(Object.values)) - first.length;
-  const step = (kind) => (kind === "added" ? [h("small.stays", {}, "stays"), h("small.goes", {}, "is deleted")]
-    : h("small", {}, STEPS[kind]));
+  const whereNow = (name, now) => (parentOf(now) === parentOf(name) ? ["is now named ", named(lastPart(now))]
+    : ["is now in ", named(lastPart(parentOf(now)) || "no bucket")]);
+  const step = (name, kind, now) => (kind === "added" ? [h("small.stays", {}, "stays"), h("small.goes", {}, "is deleted")]
+    : h("small", { title: now && `It is ${now} now.` }, STEPS[kind] ?? whereNow(name, now)));
   return first.length > 0 && h("ul.steps", { tabindex: 0, "aria-label": "What differs" },
-    first.map(({ name, kind }) => h("li", {}, shortened(name.slice(folder.length) || name), step(kind))),
+    first.map(({ name, kind, now }) => h("li", {}, shortened(name.slice(folder.length) || name), step(name, kind, now))),
     others > 0 && h("li.soft", {}, `and ${count(others, "other")}`));
 }
 
@@ -103,6 +110,8 @@ function choices({ files, has_trash }, moment) {
   return [
     files.added && moment.complete &&
       option({ type: "checkbox", name: "delete" }, `Also delete the ${count(files.added, "file")} added since`),
+    files.moved_out && option({ type: "checkbox", name: "copies" },
+      `Also restore a copy of the ${count(files.moved_out, "file")} moved elsewhere`),
     has_trash ? h("p.soft", {}, "What this replaces or deletes goes to the trash, so you can undo it.")
       : h("p.error", {}, "The trash is off, so it will not keep what this replaces or deletes."),
   ];
@@ -112,6 +121,7 @@ function choices({ files, has_trash }, moment) {
 export class Restore extends Work {
   restored = 0;
   deleted = 0;
+  elsewhere = 0;  // files that stay where they were moved to
 
   constructor(total) {
     super("Restoring…", total);
@@ -124,24 +134,28 @@ export class Restore extends Work {
       const step = await post(route, { ...request, ...next });
       this.restored += step.restored;
       this.deleted += step.deleted;
+      this.elsewhere += step.elsewhere;
       this.spared = step.spared;
       if (step.back) this.back = { ...step.back, moment: (this.back ?? step.back).moment };
-      this.advance(step.restored + step.deleted + step.failed, step.failures, step.failed);
+      this.advance(step.restored + step.deleted + step.elsewhere + step.failed, step.failures, step.failed);
       next = step.next;
     }
   }
 
   /** Tell what it has done. With the `names` of a folder it offers to take that back. `where` ends the sentence. */
-  report(folder, names, where) {
-    const { restored, deleted, back } = this;
-    const said = [restored && `${count(restored, "file")} restored`, deleted && `${count(deleted, "file")} deleted`];
+  report({ folder, names, where, again, note }) {
+    const { restored, deleted, elsewhere, back } = this;
+    const said = [restored && `${count(restored, "file")} restored`, deleted && `${count(deleted, "file")} deleted`,
+      elsewhere && `${count(elsewhere, "moved file")} left in place`];
     async function undo() {
       const work = new Restore(restored + deleted);
       await work.run(() => work.steps("undo", { folder, names, ...back }));
-      work.report(folder, names);
+      work.report({ folder, names });
     }
-    this.tell([said.filter(Boolean).join(", ") || (back ? "Done" : "Nothing was changed"), back && where],
-      names && back && undo,
-      this.spared && h("p", {}, "Because of this, the files that were added since were not deleted."));
+    this.tell([said.filter(Boolean).join(", ") || (back ? "Done" : "Nothing was changed"), back && where], {
+      undo: names && back && undo,
+      again,
+      note: [this.spared && h("p", {}, "Because of this, the files that were added since were not deleted."), note],
+    });
   }
 }

@@ -42,7 +42,8 @@ function page({ verdict, picture, mirrors, no_backup, events = [], stale }, what
     ]),
     h("div.aside", {},
       no_backup && section("No backup", no_backup.buckets, noBackup(no_backup, mirrors)),
-      section("Mirrors", mirrors, h("ul.advice.mirrors", {}, mirrors.map((each) => h("li", {}, mirrorState(each))))),
+      section("Mirrors", mirrors, h("ul.advice.mirrors", {}, mirrors.map((each) => h("li", {}, mirrorState(each),
+        each.held_deletes > 0 && h("p", {}, h("a", { href: "#/backup" }, "Confirm the loss on the Backup page")))))),
       section("Lately", events, facts(events.map((event) => [clock(event.at), event.text])))));
 }
 

@@ -26,7 +26,7 @@ export async function settingsPage(root, signal, path) {
     fill(root, h("div.stack.settings", {},
       h("h1.path", {}, h("a", { href: folderLink("") }, "Files"), " / ",
         h("a", { href: folderLink(folder) }, named(folder.slice(0, -1))), " / Settings"),
-      bucket.exists ? usage && h("p.soft", {}, `This bucket holds ${size(usage.bytes)}.`)
+      bucket.exists ? h("p.soft", {}, `This bucket holds ${size(usage.bytes)}.`)
         : h("p", {}, "This bucket does not exist now. Only its history and its snapshots are kept."),
       h("div", {}, (bucket.exists ? SECTIONS : AFTER_DELETION).map((describe) => section(describe(bucket), bucket.may)))));
   }
@@ -108,7 +108,7 @@ function redundancy(bucket) {
     title: "Redundancy", right: "admin",
     content: [
       value(schemeName(scheme), !own && ", the cluster's default"),
-      note(schemeCost(scheme, bucket.usage?.space), scheme.limits && ` ${scheme.limits}`),
+      note(schemeCost(scheme, bucket.usage.space), scheme.limits && ` ${scheme.limits}`),
       disks < scheme.pieces && h("p.error", {}, `That needs ${scheme.pieces} disks, and only ${disks} are in service. `,
         h("a", { href: "#/" }, "See how safe the files are now")),
       waiting > 0 &&
@@ -192,7 +192,7 @@ function snapshots(bucket) {
       defaultNote(bucket, bucket.inherits.schedules, usual, inherit),
       bucket.snapshots.length
         ? h("ul.versions.scrolling", {}, bucket.snapshots.map((each) => snapshotRow(bucket, each)))
-        : [!schedules.length && !usual && value("None."),
+        : [!schedules.length && !usual && value(bucket.may.admin ? "None." : "None that you may open."),
           note("A snapshot keeps one moment of the bucket. It copies nothing.")],
     ],
     actions: bucket.exists && [
@@ -235,7 +235,8 @@ function versioning(bucket) {
   const explained = "S3 versions keep each replaced and deleted file until it is erased. They count for the quota.";
   const verb = isOn ? "Suspend" : "Turn on";
   const edit = () => dialog(`${verb} versioning?`,
-    value(isOn ? "The versions that are there stay, but no new ones are made."
+    value(isOn ? "Uploads then make no new versions. The versions that were made while it was on stay. "
+      + "But an upload or a delete replaces the version of that name that was stored while it was off or suspended."
       : `${explained} Versioning can be suspended later, but not turned off.`),
     verb, () => change(bucket, "versioning", { on: !isOn }));
   return {
@@ -284,14 +285,13 @@ export function quotaMeter({ bytes, counted, quota: limit }) {
 }
 
 function quota(bucket) {
-  const { usage } = bucket, limit = usage?.quota == null ? "" : size(usage.quota);
+  const { usage } = bucket, limit = usage.quota === null ? "" : size(usage.quota);
   const edit = () => dialog("Quota",
     field("At most, as in 50 GiB; empty for no limit", { name: "quota", value: limit }),
     "Save", (values) => values.quota === limit || change(bucket, "quota", values));
   return {
     title: "Quota", right: "admin",
-    content: !usage ? note("Only those who may list the whole bucket see it.") : !limit ? value("No limit.")
-      : quotaMeter(usage),
+    content: limit ? quotaMeter(usage) : value("No limit."),
     actions: button("Change", edit),
   };
 }
@@ -307,7 +307,7 @@ function expiry(bucket) {
     ]));
   return {
     title: "Expiry", right: "delete",
-    content: !rules ? note("Only those who may list the whole bucket see it.")
+    content: !rules ? note("You may not see these rules.")
       : rules.length ? rules : value("Files stay until someone deletes them."),
     actions: button("Add a rule", () => editExpiry(bucket)),
   };

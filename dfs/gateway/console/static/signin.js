@@ -8,6 +8,7 @@ import { copyable, field, fill, form, h, prose } from "./ui.js";
 export async function signOut() {
   const { note } = await post("logout");
   if (note) sessionStorage.setItem("signed-out", note);
+  history.replaceState(null, "", "#/");  // the next user begins at their own first page
   location.reload();
 }
 

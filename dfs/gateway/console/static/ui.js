@@ -165,6 +165,8 @@ export function dialog(title, content, verb = "Done", submit = null) {
       box.closedBy = "closerequest";
     }
   }
+  // The second half of a double click must not answer the dialog that the first half has opened.
+  box.addEventListener("click", (event) => event.detail > 1 && event.target.matches(".primary") && event.preventDefault());
   document.body.append(fill(box, form([heading, content], verb, done, cancel)));
   box.showModal();
   box.querySelector("[type=text], [type=number]")?.select();

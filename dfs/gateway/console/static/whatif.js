@@ -1,7 +1,7 @@
 // The disks that an admin has selected on the Safety page: what their loss would cost, and what can be done with one.
 
 import { post } from "./api.js";
-import { button, copyable, dialog, facts, h, named } from "./ui.js";
+import { button, copyable, dialog, facts, h, named, prose } from "./ui.js";
 
 /** By the state of a chunk server: the words on a button, and the change that it asks for. */
 const CHANGES = {
@@ -57,7 +57,7 @@ export class WhatIf {
     const { headline, detail, command } = this.answer, selected = this.#selected();
     const only = selected.length === 1 && selected[0];
     return h("div.stack.supposed", {},
-      h("div", {}, h("h2", {}, headline), h("p", {}, detail)),
+      h("div", {}, h("h2", {}, headline), h("p", {}, detail && prose(detail))),
       command && copyable(command),
       only && facts([["Name", only.name], ["Folder", named(only.path || "not reported")], ["Address", only.address]]),
       h("div.row", {},

@@ -2,7 +2,7 @@
 
 import { post } from "./api.js";
 import { isFolder } from "./links.js";
-import { agree, count, dialog, fill, h, meter, named, number, toast } from "./ui.js";
+import { agree, button, count, dialog, fill, h, meter, named, number, toast } from "./ui.js";
 
 export const BATCH = 200;  // files in one request
 const SHOWN_FAILURES = 200;
@@ -77,17 +77,31 @@ export class Work {
     }
   }
 
+  /** Those of the entries that send() has not changed. */
+  restOf(entries) {
+    const done = new Set(this.done);
+    return entries.filter((entry) => !done.has(entry));
+  }
+
   get isWhole() {
     return !this.failed && !this.isStopped && !this.problem;
   }
 
-  /** Show `said`, which tells what was done, and offer `undo`. What was not done is shown in a dialog before that. */
-  tell(said, undo, note) {
+  /**
+   * Show `said`, which tells what was done, and offer `undo`. What was not done is shown in a dialog before that, which
+   * also offers to try it `again`.
+   */
+  tell(said, { undo, again, note } = {}) {
     changed();
     if (this.isWhole) return toast(said, undo);
     const shown = this.failures.slice(0, SHOWN_FAILURES);
     toast();
-    dialog(said, [
+    const offer = (text, then) => then && button(text, () => {
+      undo = null;
+      box.close();
+      return then();
+    });
+    const box = dialog(said, [
       this.isStopped && h("p", {}, "You have stopped it. The rest is as it was."),
       this.problem && [h("p.error", {}, this.problem), h("p", {}, "It broke off. Its last step may be done in part.")],
       this.failed && [
@@ -97,7 +111,10 @@ export class Work {
           this.failed > shown.length && h("li.soft", {}, `and ${count(this.failed - shown.length, "other")}`)),
       ],
       note,
-    ]).addEventListener("close", () => undo && toast(said, undo));
+      h("div.row", {}, offer("Try the rest again", again), offer("Undo what was done", undo)),
+    ]);
+    box.querySelector(".primary").focus();  // so that Enter starts nothing
+    box.addEventListener("close", () => undo && toast(said, undo));
   }
 }
 

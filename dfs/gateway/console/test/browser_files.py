@@ -22,17 +22,6 @@ FILES = {
 
 
 class FilesTests(BrowserCase):
-    def drag(self, files):
-        """As the desktop does it, so folders can be dropped too."""
-        for name, content in files.items():
-            Path(self.folder, name).parent.mkdir(parents=True, exist_ok=True)
-            Path(self.folder, name).write_bytes(content)
-        paths = sorted({os.path.join(self.folder, name.partition("/")[0]) for name in files})
-        session = self.page.context.new_cdp_session(self.page)
-        for kind in ("dragEnter", "dragOver", "drop"):
-            data = {"items": [], "files": paths, "dragOperationsMask": 1}
-            session.send("Input.dispatchDragEvent", {"type": kind, "x": 300, "y": 300, "data": data})
-
     def test_form_and_public_link(self):
         """A form that boto3 makes by default uploads from the browser, and the console shows what is public."""
         self.open_served("a", "b", "c")
@@ -205,6 +194,7 @@ class FilesTests(BrowserCase):
         self.sees("table", "399.txt")
         self.page.get_by_label("Find by name").fill("PICT")
         self.page.get_by_title("picture.png").click()
+        self.press("Details")
         expect(self.page.locator(".pane img")).to_have_js_property("naturalWidth", 1200)
 
     def names(self, folder):
@@ -398,8 +388,7 @@ class FilesTests(BrowserCase):
         self.sees("main", "This key is wrong")
         self.look("sign-in")
         self.answer("Secret key", keys[1], "Sign in")
-        self.sees("main", "1 entry")
-        self.press("family/", "link")
+        self.sees("h1", "Files / family")  # her own folder, and not the former user's page
         self.press("Choose climate.csv", "checkbox")
         self.sees("main", "of its quota of 10.0\xa0MiB")
         expect(self.page.get_by_role("button", name=re.compile("Delete|Rename|Move"))).to_have_count(0)

@@ -162,6 +162,8 @@ class PastTests(FamilyCase):
     def as_reader(self):
         self.client.delete_object(Bucket="family", Key="recipes.md")
         self.sign_in_as("anna", "family/:read,list")
+        self.sees("h1", "Files / family")  # and not the page of the former user
+        self.press("Deleted", "link")
         self.sees("main", "Nothing to restore.")
 
         history = {"Effect": "Allow", "Action": "dfs:GetHistory", "Resource": "*"}
@@ -493,6 +495,7 @@ class SettingsTests(FamilyCase):
 
     def as_reader(self):
         self.sign_in_as("anna", "family/:read,list")
+        self.press("Bucket settings", "link")
         self.says("Redundancy", "Erasure code 4+2")
         self.says("Public access", "Ask an admin to change this, or for the right manage.")
         self.assertEqual(self.page.locator("main button").all_inner_texts(), [])

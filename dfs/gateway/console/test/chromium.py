@@ -86,6 +86,17 @@ class BrowserCase(ServeCase):
         self.page.get_by_label(label).last.fill(text)
         self.press(verb)
 
+    def drag(self, files):
+        """As the desktop does it, so folders can be dropped too."""
+        for name, content in files.items():
+            Path(self.folder, name).parent.mkdir(parents=True, exist_ok=True)
+            Path(self.folder, name).write_bytes(content)
+        paths = sorted({os.path.join(self.folder, name.partition("/")[0]) for name in files})
+        session = self.page.context.new_cdp_session(self.page)
+        for kind in ("dragEnter", "dragOver", "drop"):
+            data = {"items": [], "files": paths, "dragOperationsMask": 1}
+            session.send("Input.dispatchDragEvent", {"type": kind, "x": 300, "y": 300, "data": data})
+
     def look(self, name):
         """The page fits a desk and a phone, and axe-core finds no violation in light or dark.
 

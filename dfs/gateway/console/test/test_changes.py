@@ -228,7 +228,7 @@ class StepTests(ChangeCase):
         self.wait(2)
         moment = self.call("GET moment", folder="", when="now")["token"]
         self.delete("top/a", "top/b", "top/c")
-        self.call("POST remove-bucket", folder="top/")
+        self.call("POST end-delete", folder="top/")
         return moment
 
     def quota(self):

@@ -62,6 +62,7 @@ class BackupTests(ConsoleCase):
         }
         self.call("GET backup-buckets", 403, anna)
         self.call("GET backup-target", 403, anna, name="all")
+        self.call("GET backup-history", 403, anna, name="all")
         self.call("POST target-keys", 403, anna, name="all", access_key="key", secret_key="secret")
         for route in ("test-target", "check-backup", "backup-key", "add-backup", "leave-out", "copy-now"):
             self.call(f"POST {route}", 403, anna, **given)

@@ -220,7 +220,7 @@ class PastTests(ConsoleCase):
         self.before = self.call("GET moment", folder="top/", when="now")["token"]
         files = self.call("GET files", folder="top/", deep="yes", after="")["entries"]
         self.call("POST delete", files=files)
-        self.call("POST remove-bucket", folder="top/")
+        self.call("POST end-delete", folder="top/")
         self.assertEqual(self.ages_and_public(), ([], []))
         self.wait(2)
         return files
@@ -290,7 +290,7 @@ class PastTests(ConsoleCase):
         self.delete("box/own/a", "box/other")
         rows = self.call("GET deleted", by=user, search="")["entries"]
         self.assertEqual([row["name"] for row in rows], ["box/own/a"])
-        self.assertEqual([self.call("GET settings", by=by, **BOX)["past"]["versions"] for by in (None, user)], [4, 0])
+        self.assertIn(b"the whole bucket", self.call("GET settings", 403, user, **BOX))
 
     def test_deleted_versions(self):
         """What is deleted in a bucket with versions is listed and restored too, although it is not in the trash."""
@@ -501,7 +501,7 @@ class SettingsTests(ConsoleCase):
         self.assertEqual(seen["may"], {"admin": False, "manage": False, "delete": False, "write": False})
         self.assertEqual((seen["redundancy"]["scheme"]["word"], seen["window_ms"]), ("1", 30 * 86_400_000))
         self.assertEqual(seen["locking"], {"mode": "compliance", "default_ms": 86_400_000})
-        self.assertIsNone(self.shown(self.user_with(Right.ALL, "box/up/"))["usage"])
+        self.call("GET settings", 403, self.user_with(Right.ALL, "box/up/"), **BOX)
         self.call("GET settings", 403, self.user_with(Right.READ, "other/"), **BOX)
 
     def test_bad_input(self):

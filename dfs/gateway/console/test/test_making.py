@@ -83,6 +83,21 @@ class PlaceTests(ConsoleCase):
         for name in "Holiday%202026/a", "holiday-2026/a", "Loose%20File":
             self.assertEqual(self.admin(f"PUT file?name={name}", {"any": "bytes"}).status, 200)
 
+    def test_upload_makes_no_namesake(self):
+        """An upload puts no file beside a folder of its name, nor the reverse.  A pair that is there takes changes."""
+        self.store("box/report/a", "box/plan", "box/both", "box/both/a")
+        for name, words in (
+            ("box/report", b"A folder has this name"),
+            ("box/plan/", b"a file box/plan."),
+            ("box/plan/deep/a", b"a file box/plan."),
+        ):
+            self.assertIn(words, self.call("POST check-upload", 400, name=name, size=1, replace=True))
+            self.assertEqual(self.admin(f"PUT file?name={name}", {"any": "bytes"}).status, 400)
+        for name in "box/both", "box/both/b", "box/rep", "box/plans/a":
+            self.assertEqual(self.admin(f"PUT file?name={name}&replace=yes", {"any": "bytes"}).status, 200)
+        writer = self.user_with(Right.WRITE)
+        self.assertEqual(writer("PUT file?name=box/new/a", {"any": "bytes"}).status, 200)
+
     def test_private_within_public(self):
         """A rule within a public folder can be removed, and the answer says what anyone may still do."""
         self.call("POST public", prefix="box/tmp/", rights="write", confirmed=True)

@@ -22,6 +22,7 @@ class VerdictTests(SynchronousTestCase):
         """Someone who is no admin gets neither commands nor the words of alarms."""
         health = assess(facts("dead", alarms=(Alarm("mirror", "secret", "the mirror secret is behind"),)))
         self.assertRegex(repr(verdict_document(health)), "secret.*dfs node remove a")
+        self.assertIn("#/backup", [each["link"] for each in verdict_document(health)["advice"]])
         shown = verdict_for_users(health.verdict)
         self.assertEqual((shown["sign"], shown["headline"]), ("problem", "The storage needs an admin."))
 

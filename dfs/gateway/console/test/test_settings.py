@@ -3,6 +3,7 @@
 import json
 from functools import partial
 from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 
 from attrs import evolve
@@ -181,6 +182,24 @@ class BackupTests(ConsoleCase):
     def round(self):
         return self.cluster.run(self.fs.mirrors.run("cloud"))
 
+    def test_snapshots(self):
+        """The page has each snapshot with what it added, and asks the target for nothing."""
+        self.add()
+        self.round()
+        self.store("box/b", content=Random(1).randbytes(50_000))
+        self.round()
+        self.service.stop()
+        history = self.call("GET backup-history", name="cloud")
+        second, first = history["listed"]
+        self.assertEqual((history["count"], second["files"] - first["files"]), (2, 1))
+        self.assertGreater(second["added"], 50_000)
+        self.assertLess(first["added"], 50_000)
+
+    def test_bucket_in_the_url(self):
+        """The refusal says how to write the URL."""
+        said = self.call("POST test-target", 400, **self.form | {"endpoint_url": f"{self.service.url}/backup"})
+        self.assertIn(f"give the URL without it, as in {self.service.url}.", said.decode())
+
     def test_is_backed_up(self):
         """The settings say the same to an admin and to a user, who learns nothing of the target."""
         anna = self.user_with(Right.LIST)
@@ -280,7 +299,7 @@ class BackupTests(ConsoleCase):
         self.assertTrue(self.cluster.run(self.fs.mirrors.run("other")).is_complete)
 
     def test_held_deletes(self):
-        """The question says how many files go at the target."""
+        """The question says how many former files may go at the target."""
         self.store("box/b", "box/c")
         self.add()
         self.round()
@@ -288,10 +307,10 @@ class BackupTests(ConsoleCase):
         self.assertFalse(self.round().is_complete)
         self.wait(1)
         held = {"name": "cloud", "count": self.call("GET health")["mirrors"][0]["held_deletes"]}
-        self.assertIn("deletes 3 files", self.call("POST confirm-deletes", **held)["ask"])
+        self.assertIn("lets 3 former files expire", self.call("POST confirm-deletes", **held)["ask"])
         self.call("POST confirm-deletes", **held, confirmed=True)
         self.assertTrue(self.round().is_complete)
-        self.assertNotIn("box/a", self.service.objects())
+        self.assertEqual(self.cluster.run(self.fs.mirrors.list())[0].held_deletes, 0)
 
     def test_poor_folder(self):
         """A folder on the data's own disk is not said to work, and the page asks before it offers a key."""
@@ -335,6 +354,8 @@ class WordTests(SynchronousTestCase):
             ("add --no-encrypt to go on", 'No; untick "Encrypt the files" to go on.'),
         ):
             self.assertEqual(hints.sentence("no", hint), expected)
+        said = hints.sentence("http://s3.test answered: no such method.", "check it")
+        self.assertEqual(said, "http://s3.test answered: no such method; check it.")
 
     def test_fields_exist(self):
         """Each reworded hint is still written somewhere, and each field that it names is on the page."""

@@ -209,5 +209,6 @@ class HomeTests(ConsoleCase):
         for route in OF_DISKS:
             self.call(route, 403, anna, host="", folder="/mnt/a", names=[])
         self.assertEqual(self.call("GET details", by=anna, name="box/anna/a")["storage"][0]["where"], "")
-        for route, folder in ("GET timeline", "box/anna/"), ("GET settings", "box/"):
-            self.assertEqual([len(self.call(route, by=by, folder=folder)["snapshots"]) for by in (anna, None)], [0, 1])
+        timelines = [self.call("GET timeline", by=by, folder="box/anna/") for by in (anna, None)]
+        self.assertEqual([len(each["snapshots"]) for each in timelines], [0, 1])
+        self.call("GET settings", 403, anna, **BOX)
