@@ -55,6 +55,7 @@ PACKAGES = {
     "mkfs.btrfs": "btrfs-progs",
     "mount.exfat-fuse": "exfat-fuse",
     "npm": "npm",
+    "restic": "restic",
     "rsync": "rsync",
     "sqlite3": "sqlite3",
     "strace": "strace",

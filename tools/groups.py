@@ -30,11 +30,13 @@ TIMEOUTS = {
 kernel begin beside the heaviest tests, and then get an eighth of a core."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 DOCUMENTS = "dfs.test.test_documents"
-FOCUS = "history", "coding", "short-ways", "health", "serve", "mirror", "events"
+FOCUS = "history", "coding", "short-ways", "health", "serve", "mirror", "events", "locks", "mounts"
 SEEDS = range(5, 40)
 """Of random clusters.  The unit tests have those below."""
 FOCUSED_SEEDS = range(5)
 """Of the short runs that exercise one feature."""
+FEWER_SEEDS = {"mounts": (2, 9)}
+"""Of the focuses whose runs cost more.  Their packages' tests have further seeds."""
 
 SLOWEST_TESTS = (
     "ChaosTests.test_run", "test_volumes", "test_old_kernel", "test_programs", "test_story", "test_three_pods",
@@ -118,7 +120,7 @@ def lint() -> Group:
 def seeds() -> Group:
     """Make the group of simulator runs.  Each is named by the command that repeats it."""
     runs = [f"sim --seed {seed}" for seed in SEEDS]
-    runs += [f"sim --seed {seed} --focus {focus}" for focus in FOCUS for seed in FOCUSED_SEEDS]
+    runs += [f"sim --seed {seed} --focus {focus}" for focus in FOCUS for seed in FEWER_SEEDS.get(focus, FOCUSED_SEEDS)]
     lines = {f"dfs {run}": ["dfs.cli.main", *run.split()] for run in runs}
     return checks("seeds", commands("seeds", lines))
 

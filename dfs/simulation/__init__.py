@@ -16,6 +16,8 @@ The production code runs unmodified; only what it is given (clock, network, disk
     serve/       machines that run `dfs serve`, with drives that fail, return and are replaced
     mirror/      two clusters and a mirror between them, with wrong clocks
     events       bucket notifications, with gateways that are killed and a receiver that fails
+    locks        two mounts that count under a lock
+    mounts/      two mounts that keep folders in memory, while names and rights change
     runs/        run many seeds, report them, find the first failure, shrink a failing run
 
 Each package may import those above it in this list.  `dfs sim` is the command.

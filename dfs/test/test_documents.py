@@ -113,7 +113,7 @@ class ReadmeTests(SynchronousTestCase):
         readme = (ROOT / "README.md").read_text(encoding="utf-8")
         performance = (ROOT / "doc" / "performance.md").read_text(encoding="utf-8")
         rows = re.findall(r"^\|.+\| [\d.,]+ \| [\d.,]+ \|$", readme, re.MULTILINE)
-        self.assertEqual(len(rows), 8)
+        self.assertEqual(len(rows), 12)
         self.assertEqual([row for row in rows if row not in performance], [])
 
 

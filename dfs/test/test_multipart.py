@@ -51,6 +51,7 @@ def on_cluster(script):
         cluster.run(run())
 
     test.__doc__ = script.__doc__
+    test.__module__ = script.__module__  # a mark holds only in that module
     return test
 
 

@@ -160,6 +160,20 @@ class StyleTests(SynchronousTestCase):
             "an alias without `type`",
         )
 
+    def test_no_default_for_anext(self) -> None:
+        """`next_or` takes the place of `anext` with a default, which fails when a Deferred fires with a tuple."""
+        self.nowhere(
+            (
+                f"{module.name}:{node.lineno}"
+                for module in modules()
+                if "anext" in module.text
+                for node in module.nodes
+                if isinstance(node, ast.Call) and isinstance(node.func, ast.Name)
+                if node.func.id == "anext" and len(node.args) > 1
+            ),
+            "`anext` with a default",
+        )
+
     def test_no_mocks(self) -> None:
         """Neighbours in tests are hand-made fakes."""
         self.nowhere(

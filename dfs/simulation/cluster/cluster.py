@@ -12,6 +12,7 @@ member lies on that of the n-th chunk server.  It reports the same device, and a
 """
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from attrs import evolve, frozen
@@ -35,7 +36,7 @@ from dfs.simulation.cluster.decrypted import DISK_KEYS
 from dfs.simulation.cluster.disk_view import clone, peek, write_file
 from dfs.simulation.cluster.growing_tables import growing
 from dfs.simulation.cluster.inspection import chunk_server_states, leads, raft_term
-from dfs.simulation.cluster.nodes import Program, SimulatedNode
+from dfs.simulation.cluster.nodes import Program, SimulatedNode, leave_counters
 from dfs.simulation.cluster.older_shards import CompletingCaller, OlderShards
 from dfs.simulation.history.metadata import MetadataHistory, RecordedCaller, RecordedReads
 from dfs.simulation.world.disk import SimulatedDisk
@@ -403,6 +404,9 @@ class SimulatedCluster:
             )
             if settings.convert_above:
                 config = growing(config, settings.convert_above)
+            if settings.short_circuit:
+                runtime = evolve(runtime, change_counters=self.machine.change_counters)
+                host.on_down.append(partial(leave_counters, runtime.change_counters, host.name))
             server = MetaServer(change(config), self._with_local_servers(runtime), disk, on_fatal)
             server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by on_fatal
             return server

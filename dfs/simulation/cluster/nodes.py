@@ -5,7 +5,7 @@ here: a fatal error ends the process, SIGTERM stops the service and then ends it
 starts itself again.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
@@ -120,6 +120,15 @@ class SimulatedNode:
     def _down(self) -> None:
         self.program = None
         self.stopping = False
+
+
+def leave_counters(counters: Mapping[bytes, Any], member: str) -> None:
+    """Take a member whose host went down out of the change counters that it shares with the members of other hosts.  So
+    a counter ends with the last of them, as it would with their process.
+    """
+    for counter in counters.values():
+        if member in counter.members:
+            counter.leave(member)
 
 
 async def stop_program(program: Program) -> None:

@@ -48,13 +48,18 @@ class Tree:
         return (FolderNotEmpty, self) if self._below(folder).keys() - {""} else self.delete(folder)
 
     def rename(self, folder: str, target: str, replace: bool) -> Outcome:
-        """Model the rename of a folder.  The answer is how many names were moved, and how many stayed."""
+        """Model the rename of a folder.  The answer is how many names were moved, and how many stayed.  To an
+        empty target all move, or none.
+        """
         tree = self
         moved = 0
         names = self._below(folder)
+        is_whole = not self._below(target).keys() - {""}
         for name, size in names.items():
             is_taken = size and not replace and name in tree._below(target)
             is_over = not folder.startswith(LIMITED) and tree.put(target + name, size)[0]
+            if is_over and is_whole:
+                return QuotaExceeded, self
             if not is_taken and not is_over:
                 tree = tree._without(folder + name)._with(target + name, size)
                 moved = moved + 1

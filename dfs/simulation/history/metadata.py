@@ -61,7 +61,7 @@ def parts_of(request: object) -> Sequence[object]:
     if isinstance(request, StoreFiles):
         return [StoreFile(part.name) for part in request.uploads]
     if isinstance(request, DeleteFiles):
-        return [DeleteFile(request.operation, part.name, part.file_id) for part in request.files]
+        return request.singles()
     return request.files if isinstance(request, OpenFiles) else ()
 
 

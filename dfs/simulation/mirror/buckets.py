@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from itertools import count
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
@@ -233,7 +234,7 @@ class BucketHunt:
     async def _check_restore(self, dice: Dice, key: BackupKey) -> None:
         """Restore a new cluster from the mirror, and check it.  The first try is cut short."""
         sites = self.sites
-        settings = {bucket: await Stored.read(self._files, bucket) for bucket in BUCKETS if self._names_in(bucket)}
+        settings = {bucket: await self._expected_settings(bucket) for bucket in BUCKETS if self._names_in(bucket)}
         cluster = SimulatedCluster(self._world, sites.target.settings, "new-")
         cluster.start()
         await cluster.wait_ready()
@@ -258,6 +259,15 @@ class BucketHunt:
             sites.check(await Stored.read(new, bucket) == stored, f"{bucket} has come back with other settings")
         for login, works in self._logins.items():
             sites.check(await self._signs(new, login) == works, f"the key of {login.user} has changed its validity")
+
+    async def _expected_settings(self, bucket: str) -> Stored:
+        """The settings that a bucket must come back with.  A marker without a time gets that of its creation."""
+        stored = await Stored.read(self._files, bucket)
+        info = await self._files.folders.info(bucket)
+        if not info.has_marker or stored.properties.modified_ns:
+            return stored
+        properties = evolve(stored.properties, modified_ns=info.created_ms * 10**6)
+        return evolve(stored, settings=evolve(stored.settings, properties=properties))
 
     async def _signs(self, client: Client, login: Login) -> bool:
         day = f"{datetime.fromtimestamp(self.sites.laptop.runtime.wall_time(), UTC):%Y%m%d}"

@@ -1,10 +1,12 @@
 """A backup of all buckets on two USB disks that take turns.  They are pulled, full, and months in a drawer.
 
-Meanwhile the owner changes, renames and loses files, and restores at any moment.  restores.py judges what comes back.
+Meanwhile the owner changes, moves and loses files, and restores at any moment.  restores.py judges what comes back.
+Most seeds have a repository, and the others a plain copy or an encrypted mirror of dfs 0.8.0.
 """
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Coroutine
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -12,21 +14,25 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.backup.check import check
+from dfs.client.backup.mass_loss import MIN_FILES
 from dfs.client.backup.options import POLL_INTERVAL
 from dfs.client.backup.probe import probe
+from dfs.client.backup.prune import prune
+from dfs.client.backup.repository.keys import key_file_for
 from dfs.client.backup.restore.folder import restore
 from dfs.client.backup.stored_targets import FOLDER_ALARM_AFTER
 from dfs.client.errors import DFSError
 from dfs.client.sync.options import SCHEME
 from dfs.health.mirror_status import MirrorStatus
 from dfs.protocol import messages as m
+from dfs.protocol.messages.mirrors import RESTORED
 from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey
 from dfs.runtime.concurrency import after
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.timeout import wait_at_most
 from dfs.simulation.mirror.events import MIRROR_TIMEOUT, catch_up
 from dfs.simulation.mirror.folder import Tree
-from dfs.simulation.mirror.restores import BUCKETS, BackupDisk, Restores
+from dfs.simulation.mirror.restores import BUCKETS, BackupDisk, Proof, Restores, time_text
 from dfs.simulation.mirror.sites import DAY, DISK_INTERVAL, NAME, TRANSFER, Sites
 from dfs.simulation.mirror.timeline import Timeline, in_bucket
 from dfs.simulation.mirror.usb import MOUNT_POINT, UsbSocket
@@ -34,6 +40,7 @@ from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import World
 
 STEPS = 5
+FORMAT_STREAM = "kind of backup"
 ABSENCES = (9 * DAY, 70 * DAY)  # longer than the feed of changes reaches back
 PATHS = ("x", "X", "._x", "x/y", "sub/z", "sub/.dfs-index", "odd//name")
 """They are few, so that files are often replaced, and some cannot lie under their own names."""
@@ -62,11 +69,14 @@ class RemovableHunt:
 
         dice = Dice(world.random("settings"))
         kept_days = dice.pick((1, 1, 2))
-        self._encrypts = dice.chance(0.5)
+        self._is_repository = Dice(world.random(FORMAT_STREAM)).chance(0.6)
+        self._encrypts = dice.chance(0.5) or self._is_repository
         self._key = BackupKey(dice.content(KEY_LENGTH), self._encrypts)
         self._target = m.MirrorTarget(MOUNT_POINT, is_encrypted=self._encrypts, keep_ms=int(kept_days * DAY * 1000))
+        if self._is_repository:
+            self._target = evolve(self._target, key_file=key_file_for(self._key, dice.content))
         self._secrets = m.TargetSecrets(encryption=self._key.mirror_key.encode() if self._encrypts else b"")
-        self._restores = Restores(sites, self._timeline, self._socket, self._key, kept_days)
+        self._restores = Restores(sites, self._timeline, self._socket, self._key, kept_days, self._is_repository)
 
     async def run(self) -> None:
         sites = self.sites
@@ -96,6 +106,8 @@ class RemovableHunt:
             await self._confirm()
             await self._check_past(dice)
             await self._restores.check_present(disk, is_current=True)
+            if self._is_repository:
+                await self._restores.check_every_snapshot(disk)
         await sites.check_no_alarm()
 
         sites.mirror.host.kill()
@@ -104,6 +116,51 @@ class RemovableHunt:
         setup = evolve(self._restores.setup(self._files, self._disk), transfer=evolve(TRANSFER, checksum=True))
         checked = await check(setup, self._disk.name, MOUNT_POINT)
         sites.check(checked.is_equal, f"the copy differs: {checked}")
+        if self._is_repository and dice.chance(0.5):
+            await self._put_source_back(dice)
+
+    async def _put_source_back(self, dice: Dice) -> None:
+        """Roll the cluster back behind the newest snapshot.  The mirror must wait.  Once the owner lets it go on, that
+        snapshot must still restore.  This comes last, because the timeline does not follow the cluster back.
+        """
+        sites = self.sites
+        disk = self._disk
+        image = sites.source.take_image()
+        sites.mirror.start()
+        await self._put(f"{dice.pick(BUCKETS)}later", dice.content(10))
+        await self._change(dice)
+        await self._confirm()
+        proof = await self._prove()
+
+        sites.check(not sites.mirror.ends, f"{sites.mirror.ends}")
+        sites.contexts[0].note("the source is put back", "")
+        sites.mirror.host.kill()  # it runs on the same machine
+        sites.source.put_back(image)
+        sites.mirror.start()
+        await sites.sleep(POLL_INTERVAL)
+        await self._files.upload(b"afterwards", "a/afterwards", replication=1)
+
+        async def waits() -> bool:
+            return (await self._files.mirrors.find(disk.name)).mirror.doubted == RESTORED
+
+        await sites.until(waits, MIRROR_TIMEOUT, "the mirror of a source that was put back waits")
+        sites.mirror.host.kill()
+        sites.mirror.ends.clear()  # it ends in order to wait
+        await self._restores.check_present(disk, is_current=True)
+
+        await self._files.mirrors.confirm(disk.name)
+        sites.mirror.names = [disk.name]
+        sites.mirror.start()
+        await catch_up(sites, without_problem=True, name=disk.name)
+        sites.operations["state before a rollback"] += 1
+        await self._restores.check_past(disk, proof)
+
+    async def _prove(self) -> Proof:
+        """Restore the disk until it has every change."""
+        while not self._disk.proofs or self._disk.proofs[-1].changed_at < self._timeline.changed_at:
+            await self._restores.check_present(self._disk)
+            await self.sites.sleep(DISK_INTERVAL)
+        return self._disk.proofs[-1]
 
     async def _step(self, step: int, dice: Dice) -> None:
         event = dice.weighted(EVENTS)
@@ -244,11 +301,13 @@ class RemovableHunt:
         """Restore one file into the source, and again if the disk's machine went down meanwhile."""
         folder = SCHEME + name[: name.rfind("/") + 1]
         key = self._key if self._encrypts else None
+        at = time_text(self._disk.held_at) if self._is_repository else None
         pluggings = None
         while pluggings != self._socket.pluggings:
             pluggings = self._socket.pluggings
             try:
-                await restore(self._restores.setup(self._files, self._disk), f"{MOUNT_POINT}/{name}", folder, key=key)
+                setup = self._restores.setup(self._files, self._disk)
+                await restore(setup, f"{MOUNT_POINT}/{name}", folder, at=at, key=key)
             except DFSError, CommandFailed:
                 if pluggings == self._socket.pluggings:
                     raise
@@ -306,13 +365,16 @@ class RemovableHunt:
 
     async def days_of_use(self, dice: Dice) -> None:
         """Use the disk on further days, so that its past expires."""
+        await self._use_for_days(dice)
+        await self._check_past(dice)
+
+    async def _use_for_days(self, dice: Dice) -> None:
         for _ in range(1 + dice.below(2)):
             self.sites.heal()
             await self.sites.blackout(DAY)
             self._plug_in(self._disk)
             await self._change(dice)
             await self._settle()
-        await self._check_past(dice)
 
     async def mass_delete(self, dice: Dice) -> None:
         """Empty a bucket, and restore half of it: before any round has seen that, or afterwards, or not yet."""
@@ -323,6 +385,7 @@ class RemovableHunt:
         self._socket.pull()  # a round that sees only a part of the deletes need not hold them back
         victims = in_bucket(self._timeline.tree, bucket)
         self._disk.held = {name: content for name, content in victims.items() if content}  # an empty one loses nothing
+        self._disk.held_at = self._now()
         for disk in self._disks:
             disk.holding.add(bucket)
         for name in victims:
@@ -330,6 +393,8 @@ class RemovableHunt:
 
         if dice.chance(0.35):
             await self._restore_half(dice)
+            if self._is_repository:  # no snapshot has seen the bucket empty, so the others stay only for their time
+                self._disk.held.clear()
         self._plug_in(self._disk)
         await self._settle()
         if dice.chance(0.3):
@@ -338,6 +403,68 @@ class RemovableHunt:
             await self._restore_half(dice)
             await self._settle()
         await self._restores.check_present(self._disk)
+
+    async def move_to_other_bucket(self, dice: Dice) -> None:
+        """Move a file to a bucket whose copy cannot take it, while the first bucket's copy goes on."""
+        source, target = dice.shuffled(BUCKETS)[:2]
+        name = f"large-{dice.below(10**9)}"
+        await self._put(source + name, dice.content(70_000))
+        await self._confirm()
+        self._disk.disk.fill(60_000)
+        await self._rename(source + name, target + name, dice)
+        await self._until(lambda found: "is full" in found.problem, "the status says that the disk is full")
+        await self.sites.sleep(2 * DISK_INTERVAL)
+        await self._look(dice)
+        await self._restores.check_last_moment(self._disk)
+        self._disk.disk.fill(1 << 30)
+
+    async def ransomware(self, dice: Dice) -> None:
+        """Rewrite most of a bucket, in place or under new names, in one round or in two.  The state before that must
+        outlast its time, and the pruning that a full disk advises.
+        """
+        bucket = dice.pick(BUCKETS[:2])
+        victims = [f"{bucket}picture-{number}" for number in range(MIN_FILES + 2)]
+        for name in victims:
+            await self._put(name, dice.content(3000))
+        await self._confirm()
+        proof = await self._prove()
+
+        for disk in self._disks:
+            disk.holding.add(bucket)
+        suffix = dice.pick(("", ".locked"))
+        first = dice.pick((0, len(victims) // 2))
+        for names in victims[:first], victims[first:]:
+            self._socket.pull()
+            await self._encrypt(names, suffix, dice)
+            self._plug_in(self._disk)
+            await self._settle()
+        await self._until(lambda found: found.held_deletes, "the mirror raises the alarm")
+
+        await dice.pick((self._prune_full_disk, self._use_for_days))(dice)
+        self.sites.operations["state before ransomware"] += 1
+        await self._restores.check_past(self._disk, proof, is_pinned=True)
+        for name in [each for each in self._timeline.tree if each.startswith(f"{bucket}picture-")]:
+            await self._delete(name)
+        await self._confirm()
+
+    async def _encrypt(self, names: list[str], suffix: str, dice: Dice) -> None:
+        for name in names:
+            await self._put(name + suffix, dice.content(3000))
+            if suffix:
+                await self._delete(name)
+
+    async def _prune_full_disk(self, dice: Dice) -> None:
+        async def agree(question: str) -> None:
+            self._world.note(question)
+
+        self._disk.disk.fill(60_000)
+        await self._put(name := f"large-{dice.below(10**9)}", dice.content(70_000))
+        if self._is_repository:  # only a round that has met the full disk gets room
+            await self._until(lambda found: "is full" in found.problem, "the status says that the disk is full")
+        with suppress(CommandFailed, DFSError):  # it may refuse, or meet a fault
+            await prune(self._restores.setup(self._files, self._disk), self._disk.name, MOUNT_POINT, agree, force=True)
+        await self._delete(name)
+        self._disk.disk.fill(1 << 30)
 
     async def foreign_disk(self, dice: Dice) -> None:
         """Plug in a foreign disk, which must stay as it is."""
@@ -367,5 +494,6 @@ def _draw_name(dice: Dice) -> str:
 EVENTS: list[tuple[Callable[[RemovableHunt, Dice], Coroutine[Any, Any, None]], float]] = [
     (RemovableHunt.restore_in_a_round, 3.0), (RemovableHunt.pull_in_a_round, 3.0), (RemovableHunt.take_turns, 2.5),
     (RemovableHunt.drawer, 1.5), (RemovableHunt.days_of_use, 1.5), (RemovableHunt.mass_delete, 2.0),
-    (RemovableHunt.foreign_disk, 0.5), (RemovableHunt.fill, 2.0),
+    (RemovableHunt.foreign_disk, 0.5), (RemovableHunt.fill, 2.0), (RemovableHunt.move_to_other_bucket, 1.5),
+    (RemovableHunt.ransomware, 1.5),
 ]  # fmt: skip

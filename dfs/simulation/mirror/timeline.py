@@ -21,12 +21,14 @@ class Claim:
     :ivar until: no change that began after this time can be in it.
     :ivar is_complete: it has passed, so each bucket is of one moment.
     :ivar holding: the buckets whose deletes may be held back.  They may have deleted files, and are of no one moment.
+    :ivar printed: the time that was printed for the whole backup.  Each file that existed then comes back.
     """
 
     times: Mapping[str, float]
     until: float
     is_complete: bool
     holding: Collection[str] = ()
+    printed: float | None = None
 
 
 class Timeline:
@@ -68,6 +70,12 @@ class Timeline:
             copy = in_bucket(restored, bucket)
             is_holding = bucket in claim.holding
             former = self._states(bucket, -inf, claim.until) if is_holding else []
+            then = [] if claim.printed is None else self._states(bucket, claim.printed, claim.printed)
+            if then and not claim.holding:  # a bucket that holds deletes back has an older time than the moment
+                if lost := sorted(set(then[0]).intersection(*then).difference(copy, failed)):
+                    faults.append(f"lacks {lost}, which existed at its printed time {claim.printed:.3f}")
+            if then and not claim.is_complete:  # a bucket that is ahead gets the files of the moment too
+                former += then
 
             wrong = []
             for name in sorted(set(copy).union(*states).difference(failed)):

@@ -13,8 +13,9 @@ from attrs import evolve, frozen
 from twisted.logger import ILogObserver, globalLogBeginner
 from zope.interface import provider
 
-from dfs.simulation import events
+from dfs.simulation import events, locks
 from dfs.simulation.mirror import hunt as mirror
+from dfs.simulation.mounts import hunt as mounts
 from dfs.simulation.scenarios import SCENARIOS
 from dfs.simulation.scenarios.scenario import run_scenario
 from dfs.simulation.serve import hunt as serve
@@ -32,6 +33,8 @@ HUNTS: dict[str, Callable[[int, frozenset[int] | None, Say | None, bool], Result
     "ordinary": partial(serve.run_hunt, is_ordinary=True),
     "mirror": mirror.run_hunt,
     "events": events.run_hunt,
+    "locks": locks.run_hunt,
+    "mounts": mounts.run_hunt,
 }
 """The focuses that draw events of their own, and have no plan."""
 FOCUSES = (*FOCUS, *HUNTS)

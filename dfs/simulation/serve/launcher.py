@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from typing import Any
 
 from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
@@ -16,7 +17,7 @@ from dfs.raft.config import NodeConfig
 from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import LocalServers, Runtime
 from dfs.serve.launching import MIRROR, Start
-from dfs.simulation.cluster.nodes import Program, SimulatedNode
+from dfs.simulation.cluster.nodes import Program, SimulatedNode, leave_counters
 from dfs.simulation.serve.drives import ROOT, SimulatedSystem
 from dfs.simulation.serve.runners import SimulatedRunner
 from dfs.simulation.thresholds.draw import REAL, Thresholds
@@ -75,6 +76,7 @@ class SimulatedLauncher:
         self._key = b""
         self._count = 0
         self._local_servers: LocalServers = {}  # the members of a machine see each other, as those of one process do
+        self._change_counters: dict[bytes, Any] = {}
 
     def put(self, key: bytes) -> None:
         self._key = key
@@ -106,7 +108,10 @@ class SimulatedLauncher:
         host.restart()
         self.admit(host)
         self._forward(parse_address(flags["advertise"]).port, host)
-        build = partial(_member, self.member_config, self._local_servers) if plugin == "dfs-meta" else _chunk_server
+        member = partial(_member, self.member_config, self._local_servers, self._change_counters)
+        build = member if plugin == "dfs-meta" else _chunk_server
+        if plugin == "dfs-meta":
+            host.on_down.append(partial(leave_counters, self._change_counters, flags["node-id"]))
         node = SimulatedNode(
             host, partial(build, self.lifetimes, self.thresholds, flags, f"{ROOT}/{folder}", self._key)
         )
@@ -160,6 +165,7 @@ class SimulatedLauncher:
 def _member(
     kind: type[MetaConfig],
     local_servers: LocalServers,
+    change_counters: dict[bytes, Any],
     lifetimes: Lifetimes,
     thresholds: Thresholds,
     flags: Mapping[str, str],
@@ -193,7 +199,7 @@ def _member(
         upload_ttl=lifetimes.upload,
         **thresholds.settings_of(MetaConfig),
     )
-    server = MetaServer(config, evolve(runtime, neighbours=local_servers), disk, end)
+    server = MetaServer(config, evolve(runtime, neighbours=local_servers, change_counters=change_counters), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
     return server
 

@@ -180,7 +180,9 @@ async def edit_beside_outgrown_drives(owner: Owner, dice: Dice) -> bool:
     """
     machine = owner.machines[0]
     small = sorted(_working_drives(owner), key=lambda drive: drive.capacity)[:-2]
-    if len(owner.machines) > 1 or not small:
+    health = await owner.health()
+    is_at_rest = health is not None and not any(disk.is_leaving for disk in health.layout.disks)
+    if len(owner.machines) > 1 or not small or not is_at_rest:
         return False
     for drive in small:
         drive.files.fill(watermarks_of(drive.capacity).healing)

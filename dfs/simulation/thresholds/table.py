@@ -27,6 +27,8 @@ class Needs(enum.Flag):
     """It starts the servers as `dfs serve` does.  The other runs draw configurations of their own."""
     ONE_HISTORY = enum.auto()
     """It has no rollback, clone or recovery.  Those are told apart by the very runs that a short list forgets."""
+    MOUNTS = enum.auto()
+    """It has mounts that keep folders in memory."""
 
 
 @frozen
@@ -63,6 +65,24 @@ GROUPS = (
         {"metaserver.apply.files.trees.MAX_WIDTH": (3, 4), "metaserver.apply.files.trees.MIN_WIDTH": (2,)},
         chance=0.5,
     ),
+    # The mount's folder cache
+    Group("a short ring of changed names", {"metaserver.tables.changed_names.MAX_NAMES": (3, 20)}, needs=Needs.MOUNTS),
+    Group(
+        "a small folder cache",
+        {
+            "mount.folder_cache.MAX_BYTES": (12 * KIB, 30 * KIB),
+            "mount.folder_cache.MAX_FOLDER_BYTES": (4 * KIB, 8 * KIB),
+        },
+        needs=Needs.MOUNTS,
+    ),
+    Group("trees in many pages", {"metaserver.tables.trees.PAGE_ENTRIES": (2, 10)}, needs=Needs.MOUNTS),
+    Group(
+        "mounts that fall behind",
+        {"client.watched_names.MAX_PAGES": (2, 5), "mount.folder_cache.MAX_REPLAYED": (2, 20)},
+        needs=Needs.MOUNTS,
+    ),
+    Group("few loans", {"mount.loans.MAX_LOANS": (5,), "mount.loans.LOAN_SECONDS": (3.0,)}, needs=Needs.MOUNTS),
+    Group("renames in many steps", {"metaserver.tables.folders.NAMES_PER_ENTRY": (1, 2)}, 0.7, Needs.MOUNTS),
     # The chunk server
     Group(
         "a saved index",

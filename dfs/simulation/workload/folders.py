@@ -13,7 +13,7 @@ from dfs.client.errors import DFSError, FileExists, FileNotFound, FolderNotEmpty
 from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FilePage, ListFiles, Usage
 from dfs.protocol.values import TAG, Properties
-from dfs.runtime.concurrency import gather, pause
+from dfs.runtime.concurrency import gather, next_or, pause
 from dfs.simulation.history.folders import EXPIRING, FREE, LIMITED, Outcome, Tree
 from dfs.simulation.history.versions import CHANGING, VersionHistory
 from dfs.simulation.workload.changes import Act, always
@@ -60,7 +60,7 @@ class FolderChanges:
             for top in (LIMITED, FREE):
                 await self._usage(files, top)
             await self._expire_all(files)
-            if len(found := await self._large_folders(files)) != 1:
+            if len(found := await self._large_folder(files)) != 1:
                 self._violated("the rename of a large folder never ended")
             elif [info.name async for info in files.list(LARGE)] != [f"{LARGE}{found[0]}/{n}" for n in LARGE_NAMES]:
                 self._violated("the rename of a large folder lost or doubled names")
@@ -103,7 +103,7 @@ class FolderChanges:
         await self._record(f"rename {how}", moving, lambda tree: tree.rename(*how), lambda end: (end.moved, end.left))
 
     async def move_large(self, files: Client, dice: Dice, folder: str) -> None:
-        old = dice.pick(await self._large_folders(files))
+        old = await self._large_folder(files)
         end = await files.folders.rename(f"{LARGE}{old}/", f"{LARGE}{1 - int(old)}/")
         if (end.moved, end.left) != (len(LARGE_NAMES), 0):
             self._violated(f"the rename of a large folder ended with {end}")
@@ -131,19 +131,21 @@ class FolderChanges:
     # ---- parts of these
 
     async def _usage(self, files: Client, top: str) -> None:
-        asking = anext(files.folders.usage(top), Usage(top, 0, 0, None))
+        asking = next_or(files.folders.usage(top), Usage(top, 0, 0, None))
         await self._record(f"usage {top}", asking, lambda tree: tree.usage(top), lambda u: (u.files, u.bytes, u.quota))
 
-    async def _large_folders(self, files: Client) -> list[str]:
-        """Return the folders that hold the files of the large folder: two during a rename.  One page lists all, so each
-        file must be there once.  A member with a slow disk may end the page early, and then only doubled names show.
+    async def _large_folder(self, files: Client) -> str:
+        """Return the folder that holds the files of the large folder.  One page lists all, so each file must be there
+        once, and all in one folder.  A member with a slow disk may end the page early, and then no lost name shows.
         """
         page = await files._context.read(ListFiles(LARGE, b"", 2 * len(LARGE_NAMES)), FilePage)
         paths = [info.name.split("/") for info in page.files]
         names = sorted(path[2] for path in paths)
         if names != (sorted(set(names)) if page.token else LARGE_NAMES):
             self._violated(f"the rename of a large folder lost or doubled names: there are {len(paths)}")
-        return sorted({path[1] for path in paths})
+        if len({path[1] for path in paths}) > 1:
+            self._violated("a reader has seen a large folder half moved")
+        return paths[0][1]
 
     async def _expire_all(self, files: Client) -> None:
         """Check that old files do expire, which the history only allows.  Files that a wrong clock dated into the

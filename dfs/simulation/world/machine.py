@@ -8,7 +8,7 @@ from typing import Any
 from zope.interface import implementer
 
 from dfs.disk.errors import DiskError, NotFound
-from dfs.disk.interfaces import IMachine, ISharedMemory
+from dfs.disk.interfaces import ICounterReader, IMachine, ISharedCounter, ISharedMemory
 from dfs.simulation.world.disk import SimulatedCrash
 from dfs.simulation.world.host import SimulatedHost
 
@@ -22,6 +22,33 @@ class SimulatedMemory:
 
     def close(self) -> None:
         self._machine.memories.pop(self.address, None)
+
+
+@implementer(ISharedCounter)
+class SimulatedCounter:
+    def __init__(self, address: str) -> None:
+        self.address = address
+        self.value = self.reads = 0
+        self.is_closed = False
+
+    def move(self) -> None:
+        self.value += 1
+
+    def close(self) -> None:
+        self.is_closed = True
+
+
+@implementer(ICounterReader)
+class SimulatedCounterReader:
+    def __init__(self, counter: SimulatedCounter) -> None:
+        self._counter = counter
+
+    def read(self) -> bytes | None:
+        self._counter.reads += 1
+        return None if self._counter.is_closed else self._counter.value.to_bytes(8)
+
+    def close(self) -> None:
+        """It holds nothing."""
 
 
 class ForeignFile:
@@ -66,7 +93,7 @@ class SimulatedMachine:
     """Several hosts that count as the processes of one machine: they share memory and read each other's files.  They
     still fail one by one, and their links can be cut.
 
-    :ivar chunk_servers: for the runtimes of the servers, which are then in one process.
+    :ivar chunk_servers, change_counters: for the runtimes of the servers, which are then in one process.
     :ivar memories: those that are shared now, by address.
     :ivar opened, copied: how often a file was opened by another host, and how often shared memory was read.
     :ivar read_aheads: how often such a file was opened only to read ahead in it.
@@ -74,7 +101,9 @@ class SimulatedMachine:
 
     def __init__(self) -> None:
         self.chunk_servers: dict[tuple[bytes, str], Any] = {}
+        self.change_counters: dict[bytes, Any] = {}
         self.memories: dict[str, SimulatedMemory] = {}
+        self.counters: dict[str, SimulatedCounter] = {}
         self.opened = self.read_aheads = self.copied = self._shared = 0
         self._hosts: dict[str, SimulatedHost] = {}
 
@@ -93,6 +122,16 @@ class SimulatedMachine:
             raise NotFound("shared memory", "it is gone", errno.ENOENT)
         self.copied += 1
         return self.memories[address].view.toreadonly()
+
+    def share_counter(self) -> SimulatedCounter:
+        counter = SimulatedCounter(f"counter {len(self.counters)}")
+        self.counters[counter.address] = counter
+        return counter
+
+    def open_counter(self, address: str) -> SimulatedCounterReader:
+        if address not in self.counters:
+            raise NotFound("shared counter", "it is gone", errno.ENOENT)
+        return SimulatedCounterReader(self.counters[address])
 
     def disk_of(self, server: str) -> Any:
         return ForeignDisk(self, self._hosts[server])

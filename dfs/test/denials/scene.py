@@ -14,9 +14,10 @@ from dfs.client.errors import PermissionDenied
 from dfs.client.s3_formats.cors import OPEN_CORS, with_cors
 from dfs.client.s3_formats.s3_metadata import WEBSITE_INDEX, with_tags
 from dfs.gateway.test.test_links_and_forms import FORM_TYPE, form_body
-from dfs.mount.files import Files, WriteOptions
+from dfs.mount.files import Files
 from dfs.mount.inodes import Inodes
 from dfs.mount.namespace import Namespace
+from dfs.mount.sending import WriteOptions
 from dfs.protocol.messages import Right
 from dfs.protocol.messages.history import Retention
 from dfs.protocol.messages.public import PublicBlock
@@ -228,7 +229,7 @@ class Mount:
     async def _inode(self, name):
         inode = self._inodes.root
         for part in filter(None, name.split("/")):
-            inode = await self._names.look_up(inode, part, False)
+            inode = await self._names.lookup.look_up(inode, part, False)
         return inode
 
     async def _place(self, name):
@@ -237,7 +238,7 @@ class Mount:
         return await self._inode(folder), part
 
     async def list(self, folder):
-        return await self._names.listing(await self._inode(folder)).names(0, 10)
+        return await self._names.lookup.listing(await self._inode(folder)).names(0, 10)
 
     async def read(self, name):
         handle = await self._files.open(await self._inode(name), os.O_RDONLY)
@@ -259,5 +260,5 @@ class Mount:
 
     async def rename(self, name, target):
         folder, part = await self._place(name)
-        await self._names.look_up(folder, part, False)
+        await self._names.lookup.look_up(folder, part, False)
         await self._names.rename(folder, part, *await self._place(target), True)

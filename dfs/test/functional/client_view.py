@@ -15,6 +15,7 @@ from dfs.test.functional.test_sync_s3 import DESCRIBED, put_in_parts
 
 OF_THE_ANSWER = "date", "x-amz-request-id", "x-amz-id-2", "connection"
 NEW_AFTER_A_RESTORE = ("x-amz-version-id",)  # doc/backups.md names it
+FOLDER_TIME_NS = 10**18
 
 
 def has_fuse(case):
@@ -63,6 +64,8 @@ def fill_home(case, s3):
             (top / "home").chmod(0o700)
             if os.geteuid() == 0:
                 os.chown(top / "home", 1234, 1234)
+            for folder in ("home/mine", "home/site/private"):
+                os.utime(top / folder, ns=(FOLDER_TIME_NS, FOLDER_TIME_NS))
 
 
 def objects_seen(s3):
@@ -81,7 +84,7 @@ def objects_seen(s3):
 
 
 def all_seen(case, s3):
-    """What S3 shows, with the values of ``stat`` if there is FUSE.  A folder without a marker has no time."""
+    """What S3 shows, with the values of ``stat`` if there is FUSE.  A backup has only a folder's time that was set."""
     seen = objects_seen(s3)
     if not has_fuse(case):
         return seen
@@ -89,7 +92,7 @@ def all_seen(case, s3):
         for path in top.rglob("*"):
             stat = path.lstat()
             name = path.relative_to(top).as_posix()
-            has_time = not path.is_dir() or name in seen or f"{name}/" in seen
+            has_time = not path.is_dir() or stat.st_mtime_ns == FOLDER_TIME_NS
             values = {"mode": oct(stat.st_mode), "owner": (stat.st_uid, stat.st_gid), "size": stat.st_size}
             seen[f"stat {name}"] = values | {"time": stat.st_mtime_ns if has_time else None}
     return seen

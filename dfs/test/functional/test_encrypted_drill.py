@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shutil
-import sys
 from pathlib import Path
 from random import Random
 
@@ -15,28 +14,29 @@ from dfs.test.functional.test_minio import DOC, KEYS, NO_MINIO, GuideCase
 from dfs.test.functional.test_sync_s3 import aws_environment
 
 PHOTO = b"the-content-of-a-photo" * 9
-FILM = Random(1).randbytes(17 << 20)  # it goes in parts
+FILM = Random(1).randbytes(17 << 20)  # it fills more than one pack
 HIDDEN = "the-content-of", "the-tag", "the-metadata", "the-rule", "the-secret", "the-user", "image/x-mine"
 
 
 class EncryptedDrillTests(GuideCase):
-    skip = NO_MINIO or (not shutil.which("age") and "age is not installed") or None
+    skip = NO_MINIO or (not shutil.which("restic") and "restic is not installed") or None
 
     def test_drill(self):
-        """MinIO's disk shows nothing but names, and `age` opens a file by the manual's steps.  After a
+        """MinIO's disk shows neither files nor names, and `restic` restores a file by the manual's steps.  After a
         fire the backup key brings everything back, and the new cluster goes on without copying it again."""
         self.start_minio().create_bucket(Bucket="backup", ObjectLockEnabledForBucket=True)
         self.environment |= aws_environment(self.folder, self.url, KEYS) | {"DFS_REPLICATION": "1"}
-        self.environment["PATH"] += os.pathsep + os.path.dirname(sys.executable)  # for aws
         admin = self.start_cluster()
         self.fill(admin)
         seen = all_seen(self, admin)
-        self.assertIn("names and sizes stay visible", self.back_up())
+        self.assertIn("so are the names", self.back_up())
         self.assertIn('"missing": 0, "different": 0', self.dfs("mirror", "check", "cloud", "--json"))
         self.assert_hidden()
 
         text = (DOC / "backups.md").read_text("utf-8").replace("https://s3.example", self.url)
-        self.type(re.search(r"^aws s3 cp .*\nage -d .*", text, re.MULTILINE)[0])
+        lines = re.search(r"^export RESTIC_REPOSITORY.*\nrestic .*", text, re.MULTILINE)[0]
+        self.environment["RESTIC_CACHE_DIR"] = os.path.join(self.folder, "restic-cache")
+        self.type(lines.replace("YOUR-KEY", KEYS[0]).replace("YOUR-SECRET", KEYS[1]))
         self.assertEqual(Path(self.folder, "a.jpg").read_bytes(), PHOTO)
 
         self.lose_cluster()
@@ -49,9 +49,13 @@ class EncryptedDrillTests(GuideCase):
         self.assertEqual(user.get_object(Bucket="photos", Key="film")["Body"].read(), FILM)
         self.assertEqual(admin.get_bucket_lifecycle_configuration(Bucket="photos")["Rules"][0]["ID"], "the-rule")
 
+        before = self.stored_bytes()
         self.back_up("--take-over")
-        versions = boto_client(self.url, KEYS).list_object_versions(Bucket="backup", Prefix="photos/film")
-        self.assertEqual(len(versions["Versions"]), 1)
+        self.assertLess(self.stored_bytes() - before, len(FILM) // 50)
+
+    def stored_bytes(self):
+        versions = boto_client(self.url, KEYS).list_object_versions(Bucket="backup")["Versions"]
+        return sum(each["Size"] for each in versions)
 
     def fill(self, admin):
         fill_home(self, admin)
@@ -73,9 +77,10 @@ class EncryptedDrillTests(GuideCase):
 
     def assert_hidden(self):
         """Nothing of the files lies on MinIO's disk, and their key does not lie open on that of the cluster."""
-        stored = b"".join(each.read_bytes() for each in Path(self.folder, "minio").rglob("*") if each.is_file())
-        self.assertIn(b"age-encryption.org/v1", stored)
-        for hidden in (*map(str.encode, HIDDEN), FILM[:32], FILM[-32:], b"stamp=", b'"settings"'):
+        files = [each for each in Path(self.folder, "minio").rglob("*") if each.is_file()]
+        stored = b"".join(bytes(each.relative_to(self.folder)) + each.read_bytes() for each in files)
+        self.assertGreater(len(stored), len(FILM))
+        for hidden in (*map(str.encode, HIDDEN), FILM[:32], FILM[-32:], b"photos", b"a.jpg", b'"settings"'):
             self.assertFalse(hidden in stored, hidden)
 
         secret = BackupKey.parse(Path(self.folder, "backup.key").read_text()).mirror_key.secret

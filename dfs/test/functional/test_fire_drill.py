@@ -1,4 +1,4 @@
-"""The first part of doc/backups.md: all is backed up, all disks are lost, and it comes back."""
+"""doc/backups.md: all is backed up, all disks are lost, and it comes back."""
 
 import json
 from datetime import UTC, datetime, timedelta
@@ -54,7 +54,7 @@ class FireDrillTests(StandInCase):
         """One cluster feeds a second cluster, the stand-in, and MinIO if that is installed.  Each mends it while it
         works, and gives it back after a fire, as clients saw it.  The line to the services is bad."""
         back_up, restore, take_over = BACK_UP, RESTORE, TAKE_OVER
-        first_site, second_site, restore_far = self.blocks("backups.md")[4:7]
+        first_site, second_site, restore_far = self.blocks("internals/plain-copies.md", "to-a-second-cluster")[:3]
         services = self.start_services()
         self.start_cluster()
         admin = self.start_cluster()

@@ -11,6 +11,7 @@ from random import Random
 
 from dfs.cli.cluster.config import free_ports
 from dfs.gateway.test.clients import boto_client
+from dfs.manual import pages
 from dfs.test.functional.cluster import TIMEOUT, end
 from dfs.test.functional.served import ServeCase
 from dfs.test.functional.test_sync_s3 import DESCRIBED, LARGE, aws_environment, bucket_contents, put_in_parts
@@ -59,8 +60,11 @@ class GuideCase(ServeCase):
             self.machines[disk] = self.serve(host, [disk])
         self.dir = chosen
 
-    def blocks(self, page, language="sh"):
+    def blocks(self, page, section="", language="sh"):
+        """The blocks of commands on a page, or in the section with this anchor."""
         text = (DOC / page).read_text("utf-8").replace("YOUR-KEY", KEYS[0]).replace("YOUR-SECRET", KEYS[1])
+        if section:
+            text = pages.section(text, section)
         text = re.sub(r"https?://(\w+\.example|localhost)(:\d+)?", self.url, text)
         return re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
 
@@ -79,9 +83,9 @@ class GuideCase(ServeCase):
 
     def finish_round(self, is_copied=lambda: True):
         """Have the mirror `cloud`, which `dfs serve` runs, copy the waiting changes."""
+        self.dfs("mirror", "change", "cloud", "--now")  # only once, because it starts the mirror anew
 
         def is_current():
-            self.dfs("mirror", "change", "cloud", "--now")
             return is_copied() and re.search(r"(?m)^\s*cloud\b.*\): current", self.dfs("mirror", "list"))
 
         self.until(is_current, "a current mirror")
@@ -132,7 +136,7 @@ class MinioTests(GuideCase):
         own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
         self.environment |= own  # the flags count before them
         ours.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "site", "Value": "first"}]})
-        first, check, restore, take_over, *second_site = self.blocks("internals/mirrors.md")[:7]
+        first, check, restore, take_over = self.blocks("internals/plain-copies.md", "one-bucket-to-an-s3-service")
         self.type_with_secret(first)
         self.finish_round()
         self.assertEqual(self.type(check), ("4 same\n", ""))
@@ -147,7 +151,7 @@ class MinioTests(GuideCase):
         self.type_with_secret(take_over)
         self.finish_round()
         self.assertEqual(minio.head_object(Bucket="backup", Key="photos/film")["LastModified"], copied)
-        self.second_site(*second_site, restored)
+        self.second_site(*self.blocks("internals/plain-copies.md", "one-bucket-to-a-second-cluster"), restored)
 
     def emptied_buckets(self, minio, ours, switch):
         """One that has lost its last object is emptied here too.  One that was made anew is taken for a mistake."""

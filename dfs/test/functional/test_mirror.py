@@ -114,7 +114,7 @@ class ManualTests(StandInCase):
     def test_without_a_profile(self):
         """The manual's lines back a cluster up and bring it back, although the environment names other keys, a
         service and a profile that do not exist."""
-        add, check, restore, take_over = self.blocks("backups.md")[:4]
+        add, check, restore, take_over = self.blocks("backups.md")
         self.environment |= {"AWS_PROFILE": "missing", "AWS_ENDPOINT_URL": "not a URL"}
 
         def type_with_secret(block):

@@ -1,5 +1,6 @@
 """The manual, typed as it is written: all files are overwritten, that is mirrored, and the source is lost."""
 
+import json
 import os
 from datetime import UTC, datetime
 from operator import itemgetter
@@ -48,7 +49,7 @@ class RansomwareCase(GuideCase):
 class SecondClusterTests(RansomwareCase):
     def test_good_files_come_back(self):
         """They do from a copy that the first site pushed, whatever its login tries, and from one that was pulled."""
-        prepare, push, restore = self.blocks("internals/mirrors.md")[7:]
+        prepare, push, restore = self.blocks("internals/plain-copies.md", "history-in-a-second-cluster")
         self.start_cluster()
         self.start_cluster()
         first, second = self.machines
@@ -99,8 +100,9 @@ class VersionedBucketTests(RansomwareCase):
         Path(self.folder, ".aws/config").write_text(profile("rescue", *KEYS))
         for alias, keys in {"offsite": KEYS, "mirror": MIRROR_KEYS}.items():
             self.environment[f"MC_HOST_{alias}"] = self.url.replace("//", f"//{':'.join(keys)}@")
-        add = self.blocks("internals/mirrors.md")[0].replace(KEYS[0], MIRROR_KEYS[0])
-        prepare, restore = self.blocks("backups.md")[7:]
+        (add,) = self.blocks("backups.md", "to-an-s3-service")
+        prepare, restore = self.blocks("internals/mirrors.md", "protect-a-bucket-from-intruders")
+        add = add.replace(KEYS[0], MIRROR_KEYS[0])
         self.type(prepare)
         self.start_cluster()
         self.store(GOOD, "good")
@@ -112,7 +114,11 @@ class VersionedBucketTests(RansomwareCase):
         self.assertIn("keeps no past", self.type(f"dfs mirror add plain photos\n{plain}")[1])
         self.assertIn("the target keeps no history", self.dfs("status"))
         before = self.attack()
-        self.finish_round(lambda: minio.get_object(Bucket="backup", Key="photos/film")["Body"].read() == b"encrypted")
+        attacked = datetime.now(UTC)
+        times = "mirror", "times", "cloud", "--json"
+        self.finish_round(
+            lambda: json.loads(self.dfs(*times).splitlines()[-1])["time_ms"] > attacked.timestamp() * 1000
+        )
         self.type(plain)
         self.lose_cluster()
         self.erase_with_the_key(minio)
@@ -120,8 +126,10 @@ class VersionedBucketTests(RansomwareCase):
         self.assertEqual(self.type_with_secret(restore.replace(TIME, before))[1], "")
         self.assert_files("photos", GOOD)
         self.assertIn("4 were there already", self.type_with_secret(restore.replace(TIME, before))[0])
-        minio.put_object(Bucket="backup", Key="photos/.dfs-mirror.json", Body=b"encrypted")
-        self.dfs("mirror", "restore", "s3://backup/photos", "dfs:last", "--profile", "rescue", "--at", "now")
+        for name in (".dfs-mirror.json", "config"):
+            minio.put_object(Bucket="backup", Key=name, Body=b'{"format": 3, "key": "encrypted"}')
+        rescue = "--profile", "rescue", "--backup-key", "backup.key"
+        self.dfs("mirror", "restore", "s3://backup/photos", "dfs:last", *rescue, "--at", "now")
         self.assert_files("last", self.bad)
         words = f"mirror restore s3://plain/photos dfs:other --profile rescue --at {before}"
         self.assertIn("has no versioning", self.dfs(*words.split(), code=3))
@@ -143,7 +151,7 @@ class VersionedBucketTests(RansomwareCase):
             self.assertEqual(error.response["Error"]["Code"], "AccessDenied")
         answer = stolen.delete_objects(Bucket="backup", Delete={"Objects": listed})
         self.assertEqual({each["Code"] for each in answer["Errors"]}, {"AccessDenied"})
-        self.assertIn("forbidden", self.type("! mc rm --force --purge mirror/backup/photos/film")[1])
+        self.assertIn("forbidden", self.type("! mc rm --force --purge mirror/backup/config")[1])
         for key in {key for key, _ in before}:
             stolen.delete_object(Bucket="backup", Key=key)
         self.assertEqual(versions(), before)

@@ -214,7 +214,7 @@ class SyncTests(ServeCase):
         self.assertEqual(sorted(self.dfs("ls", "t4/").split()), ["t4/x", "t4/y/"])
 
     def modes_and_zeros(self):
-        """A folder's new mode arrives on both sides, and the time 0 and the mode 000 are kept."""
+        """A folder's new mode arrives on both sides, and times up to 1970 and the mode 000 are kept."""
         source, copy = Path(self.folder, "m"), Path(self.folder, "n")
         for folder in ("empty", "full"):
             (source / folder).mkdir(0o755, parents=True)
@@ -231,7 +231,7 @@ class SyncTests(ServeCase):
                 self.assertEqual(self.dfs("sync", *sides, "--dry-run"), "")
             for name in ("empty", "full", "full/zero", "old"):
                 self.assertEqual((copy / name).stat().st_mode, (source / name).stat().st_mode, name)
-        self.assertEqual([(copy / name).stat().st_mtime_ns for name in ("full/zero", "old")], [0, 0])
+        self.assertEqual([(copy / name).stat().st_mtime_ns for name in ("full/zero", "old")], [0, -(10**17)])
         self.assertEqual(self.dfs("sync", "m", "dfs:m", "-n", "--replication=2").count("would update"), 2)
         Path(self.folder, "new disk/lost+found").mkdir(parents=True)
         Path(self.folder, "new disk/x.tmp").touch()

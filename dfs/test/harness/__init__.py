@@ -9,6 +9,7 @@
 - :mod:`~dfs.test.harness.serve`: machines of `dfs serve`
 - :mod:`~dfs.test.harness.processes`: a running program with its children; ports; waiting
 - :mod:`~dfs.test.harness.samba`: the network drive of the manual
+- :mod:`~dfs.test.harness.windows_copy`: copies a file to it as Windows does
 - :mod:`~dfs.test.harness.fork`: programs without the start of an interpreter
 
 The test cases on top of it are in dfs/test/functional.  bench/lab adds network namespaces and loop devices.

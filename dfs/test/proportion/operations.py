@@ -25,10 +25,11 @@ from dfs.client import blocking
 from dfs.client.api import ClientOptions, connect
 from dfs.client.blocking import BlockingClient
 from dfs.fsspec import file_system
-from dfs.mount.files import Files, WriteOptions
+from dfs.mount.files import Files
 from dfs.mount.inodes import Inodes
 from dfs.mount.namespace import Namespace
 from dfs.mount.operations import Operations, Request
+from dfs.mount.sending import WriteOptions
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
 from dfs.test.proportion.costs import Growth
@@ -275,7 +276,7 @@ class Mount(FrontEnd):
     def read(self):
         folder, _, name = self.shape.sample.rpartition("/")
         mount = self.mount(f"{folder}/")
-        request = self.request(self.do(mount.namespace.look_up(mount.inodes.root, name, False)))
+        request = self.request(self.do(mount.namespace.lookup.look_up(mount.inodes.root, name, False)))
         handle = unpack_from("=Q", self.do(mount.open(request, os.O_RDONLY, 0)))[0]
         self.do(mount.read(request, handle, 0, 1 << 20))
         self.do(mount.release(request, handle))

@@ -36,6 +36,19 @@ class HuntTests(SynchronousTestCase):
         self.assertEqual(result.violations, ())
         self.assertLessEqual({"restore from a disk", "restore of the past", "held"}, set(result.operations))
 
+    def test_move_and_ransomware(self):
+        """A file that moves to a lagging bucket comes back, and so does the state before ransomware."""
+        (result,) = Run(70195, focus="mirror").results()
+        self.assertEqual(result.violations, ())
+        self.assertLessEqual({"restore of the last moment", "state before ransomware"}, set(result.operations))
+
+    def test_repository(self):
+        """Each snapshot restores, and so do the states before ransomware and before a rollback of the cluster."""
+        (result,) = Run(11, focus="mirror").results()
+        self.assertEqual(result.violations, ())
+        checks = {"restore of a snapshot", "state before ransomware", "state before a rollback"}
+        self.assertLessEqual(checks, set(result.operations))
+
     def test_damaged_copy(self):
         """In a seed with a short week, the test finds a damaged copy, and nothing else."""
         seeds = (

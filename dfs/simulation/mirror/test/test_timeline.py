@@ -28,6 +28,8 @@ class TimelineTests(SynchronousTestCase):
             (mixed, Claim({"a/": 15}, 50, True), False),
             (STATES[2], Claim({"a/": 45}, 50, True), False),
             (STATES[2], Claim({"a/": 45}, 50, True, ["a/"]), True),
+            (STATES[3], Claim({"a/": 35}, 50, True, printed=35), False),
+            (STATES[2], Claim({"a/": 45}, 50, False, printed=35), True),
             (STATES[0], Claim({"a/": 25}, 35, True, ["a/"]), False),
         ):
             self.assertEqual(not self.timeline.faults_of_restore(claim, restored), is_true, (restored, claim))

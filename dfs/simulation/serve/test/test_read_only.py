@@ -1,5 +1,6 @@
 """Which member `dfs serve --read-only` serves, and its copy.  The doors are tried in dfs.test.functional."""
 
+from functools import partial
 from signal import SIGTERM
 from types import SimpleNamespace
 
@@ -7,7 +8,10 @@ from attrs import evolve
 from twisted.internet.defer import succeed
 
 from dfs.chunkserver.files import identity as identities
+from dfs.metaserver.apply.files import rename
+from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.lineage_file import read_file
+from dfs.metaserver.tables import folders
 from dfs.raft.survivor import log_end
 from dfs.runtime.address import Address
 from dfs.runtime.disk_names import CHUNKS
@@ -73,6 +77,26 @@ class ReadOnlyTests(ServeCase):
 
         read_only.copy_member(disk, scratch, "/copy", "copy", write)
         self.assertEqual(peek(scratch, "/copy/tables/A"), b"latest one")
+
+    def test_half_moved_folder(self):
+        """The copy finishes a rename that a power cut has stopped, or the folder's readers would wait for ever."""
+        nas = self.machine(1)
+        for name in "abc":
+            self.write(f"old/{name}", b"content")
+        self.patch(rename, "NAMES_PER_ENTRY", 1)
+        stopped = self.patch(folders, "running_renames", lambda *_: [])
+
+        def cut_power(progress):
+            nas.cut_power()
+            raise InterruptedError
+
+        with self.assertRaises(InterruptedError):
+            self.ask(lambda client: client.folders.rename("old/", "new/", progress=cut_power))
+        stopped.restore()
+
+        nas.launcher.member_config = partial(MetaConfig, is_read_only=True)
+        self.boot(nas, ONE)
+        self.assertEqual(len(self.ask(lambda client: client.folders.page("new/")).files), 3)
 
     def test_twins(self):
         """A disk and its copy are refused, because the order of the folders must not choose between them."""

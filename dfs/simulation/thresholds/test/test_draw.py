@@ -10,7 +10,7 @@ from dfs.metaserver.healing import collector, stale
 from dfs.simulation.thresholds.draw import Thresholds, draw_thresholds
 from dfs.simulation.thresholds.table import GROUPS, MAX_RUNS, SEGMENT_SIZE, Needs
 
-ALL = Needs.SERVE | Needs.ONE_HISTORY
+ALL = Needs.SERVE | Needs.ONE_HISTORY | Needs.MOUNTS
 
 
 def drawn_names(offers):
