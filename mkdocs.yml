@@ -66,6 +66,8 @@ nav:
       - internals/coding.md
       - internals/recovery.md
       - internals/mirrors.md
+      - internals/repository.md
+      - internals/plain-copies.md
       - internals/copying.md
       - internals/gateway.md
       - internals/health.md

@@ -17,4 +17,4 @@ The packages, from the highest layer down.  Each imports only lower ones::
 doc/internals/architecture.md says how they work together.
 """
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
