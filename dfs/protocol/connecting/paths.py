@@ -74,6 +74,10 @@ class Rate:
         ratio = SLOW_RATIO * max(1, DOUBT_WINDOWS + 1 - self._low_windows)
         return self.is_low and ratio * self.value < min(other.value, other._latest)
 
+    def is_still_slower_than(self, other: Rate) -> bool:
+        """Whether an earlier :meth:`is_far_slower_than` still holds.  One poor sample of ``other`` does not end it."""
+        return self.is_low and SLOW_RATIO * self.value < other.value
+
 
 @define
 class _Sample:
@@ -172,7 +176,7 @@ class Paths:
                 found.append(BadPath(path.name, 0))
                 continue
             was_found_lately = self._clock.seconds() - path.found_slow < REMEMBER_SECONDS
-            if was_found_lately and path.rate.is_far_slower_than(path.faster):
+            if was_found_lately and path.rate.is_still_slower_than(path.faster):
                 found.append(BadPath(path.name, math.ceil(path.rate.value)))
         return tuple(found[:MAX_NODES])
 

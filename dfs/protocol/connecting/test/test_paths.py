@@ -44,10 +44,10 @@ class PathTests(SynchronousTestCase):
         self.paths.unwatch(address, self.a)
         self.paths.watch(address, self.a)
 
-    def is_slow_after(self, seconds, rate, unread=0.0):
+    def is_slow_after(self, seconds, rate, unread=0.0, other_rate=100e6):
         for _ in range(int(seconds / TICK)):
             self.a.tick(rate, unread)
-            self.b.tick(100e6)
+            self.b.tick(other_rate)
             self.clock.advance(TICK)
         return self.paths.is_slow("a", ["b"])
 
@@ -57,6 +57,14 @@ class PathTests(SynchronousTestCase):
         self.assertTrue(self.is_slow_after(0.25, 1e6))
         self.assertEqual([(path.node, path.rate) for path in self.paths.bad()], [("a", 1e6)])
         self.assertFalse(self.is_slow_after(0.25, 100e6))
+        self.assertEqual(self.paths.bad(), ())
+
+    def test_alarm_outlasts_a_poor_sample(self):
+        """A link is reported as slow until the other one is slow too, and not only for a moment."""
+        self.assertTrue(self.is_slow_after(1, 1e6))
+        self.is_slow_after(0.25, 1e6, other_rate=5e6)
+        self.assertEqual([path.node for path in self.paths.bad()], ["a"])
+        self.is_slow_after(2, 1e6, other_rate=1e6)
         self.assertEqual(self.paths.bad(), ())
 
     def test_doubt(self):
