@@ -25,8 +25,9 @@ import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
-from functools import partial
-from types import CodeType, FrameType
+from functools import cache, partial
+from sys import monitoring
+from types import CodeType
 from typing import Any
 
 from attrs import evolve
@@ -71,6 +72,9 @@ GROWTH_OF_CALLS = 1.05
 RARE = 0.2
 """A count below this, for each operation, depends on chance and is not checked."""
 
+TOOL = monitoring.PROFILER_ID
+EVENTS = monitoring.events
+
 type Counts = dict[str, dict[str, float]]
 
 WATCHED: dict[str, tuple[type, tuple[str, ...]]] = {
@@ -80,11 +84,12 @@ WATCHED: dict[str, tuple[type, tuple[str, ...]]] = {
 }
 
 
-def is_counted(code: CodeType) -> bool:
-    """Whether a function belongs to Twisted or to dfs, without its simulator."""
-    if code.co_filename.startswith(("<reader of ", "<writer of ")):  # what dfs.codec has compiled
+@cache
+def is_counted(path: str) -> bool:
+    """Whether a source file belongs to Twisted or to dfs, without its simulator."""
+    if path.startswith(("<reader of ", "<writer of ")):  # what dfs.codec has compiled
         return True
-    parts = code.co_filename.split(os.sep)
+    parts = path.split(os.sep)
     if "twisted" in parts:
         return True
     return "dfs" in parts and parts[len(parts) - parts[::-1].index("dfs")] not in ("simulation", "test")
@@ -122,7 +127,11 @@ class Meter:
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
         self._on = False
-        self._is_counted: dict[CodeType, bool] = {}
+        self._calls = 0
+        monitoring.use_tool_id(TOOL, __name__)
+        monitoring.register_callback(TOOL, EVENTS.PY_START, self._entered)
+        monitoring.register_callback(TOOL, EVENTS.PY_RESUME, self._entered)
+        monitoring.register_callback(TOOL, EVENTS.PY_THROW, self._thrown_into)
         for kind, (owner, names) in WATCHED.items():
             for name in names:
                 setattr(owner, name, self._counted(kind, getattr(owner, name)))
@@ -136,25 +145,29 @@ class Meter:
 
         return counted
 
-    def _profile(self, frame: FrameType, event: str, argument: Any) -> None:
-        if event == "call":
-            code = frame.f_code
-            if code not in self._is_counted:
-                self._is_counted[code] = is_counted(code)
-            if self._is_counted[code]:
-                self.counts["calls"] += 1
+    def _entered(self, code: CodeType, offset: int) -> object:
+        """Count a function that starts or resumes.  Python reports no more of one that is not counted."""
+        if not is_counted(code.co_filename):
+            return monitoring.DISABLE
+        self._calls += 1
+        return None
+
+    def _thrown_into(self, code: CodeType, offset: int, error: BaseException) -> None:
+        self._entered(code, offset)
 
     async def of(self, cluster: SimulatedCluster, work: Coroutine[Any, Any, Any], operations: int) -> dict[str, float]:
         """Run ``work``, and return its counts divided by the number of ``operations`` that it makes."""
         self.counts.clear()
+        self._calls = 0
         with periodic_jobs_held(cluster.world.clock):
             self._on = True
-            sys.setprofile(self._profile)
+            monitoring.set_events(TOOL, EVENTS.PY_START | EVENTS.PY_RESUME | EVENTS.PY_THROW)
             try:
                 await work
             finally:
-                sys.setprofile(None)
+                monitoring.set_events(TOOL, EVENTS.NO_EVENTS)
                 self._on = False
+        self.counts["calls"] = self._calls
         await cluster.sleep(RAFT_TICK)  # the jobs that were held run now
         return {kind: round(count / operations, 2) for kind, count in sorted(self.counts.items())}
 
