@@ -22,7 +22,9 @@ NAME = "ballast"
 FORMER_NAME = "raft/reserve"  # of format version 3 and before
 
 FILLING_BYTES = 256 << 10
-"""A disk that has lost so many bytes since the last poll is being filled, and will be full within seconds."""
+QUIET_POLLS = 5
+"""A disk that has lost FILLING_BYTES within so many polls is being filled.  One poll would not do: just before its end,
+a file system can stall the writer for seconds while it commits its journal."""
 
 MAX_WRITTEN = 64 * MIB
 WRITTEN_AT_ONCE = 4 * MIB
@@ -33,7 +35,7 @@ def wanted(watermarks: Watermarks, held: int, space: Space, before: int) -> int:
     """Compute how long the ballast file should be now.  Pure.
 
     :param held: its length.
-    :param before: the bytes that could be written at the last poll.
+    :param before: the most bytes that could be written at one of the last QUIET_POLLS polls.
     """
     if space.writable < watermarks.log:
         return held if before - space.writable >= FILLING_BYTES else 0

@@ -8,6 +8,8 @@ log, behind the end of its tables, and in its ballast.  If another program takes
 3. With still less its log waits.  A leader hands over, unless too many others are full too: then it serves reads.
 """
 
+from collections import deque
+
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
@@ -59,6 +61,7 @@ class DiskSpace:
         self._polling: Deferred[None] | None = None
         self._is_running = False
         self._space: Space | None = None  # at the last poll
+        self._earlier = deque[int](maxlen=ballast.QUIET_POLLS)  # the writable bytes at the last polls
         self._asked = self._held = 0  # the last length that was asked of the ballast, and what it held before that
 
     def start(self, executor: ISerialExecutor, machine: MetadataMachine, raft: RaftNode) -> None:
@@ -144,14 +147,15 @@ class DiskSpace:
         """Renew the reserve of the tables and the ballast.  Returns the disk's space, and how much the log should
         reserve now, or 0.  Blocks.
         """
-        before = self._space
+        before = max(self._earlier, default=0)
         space = self._disk.space(self._folder)
         self._space = space
+        self._earlier.append(space.writable)
         watermarks = self._watermarks(space.total, self.tables)
         if for_tables := to_reserve(watermarks, space, self._machine.reserved, watermarks.tables_reserve):
             self._machine.store.reserve(for_tables)
             space = self._disk.space(self._folder)
-        self._resize_ballast(watermarks, space, before.writable if before else 0)
+        self._resize_ballast(watermarks, space, before)
         return space, to_reserve(watermarks, space, self._raft.reserved, watermarks.log_reserve)
 
     def _resize_ballast(self, watermarks: Watermarks, space: Space, before: int) -> None:

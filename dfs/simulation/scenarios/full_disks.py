@@ -12,6 +12,7 @@ from twisted.internet.task import LoopingCall
 
 from dfs.client.errors import ClusterFull, DFSError, FileTooLarge, Unavailable
 from dfs.disk.watermarks import LOG_SEGMENT, MIB, watermarks_of
+from dfs.metaserver.cluster import ballast, disk_space
 from dfs.protocol.messages import RebalanceAction, Remedy
 from dfs.protocol.values import MAX_CHUNK_SIZE, MAX_PROPERTIES, NodeState, Properties
 from dfs.simulation.checks.free_space import seconds_until_noticed
@@ -302,8 +303,8 @@ async def healing_fills(env: Environment) -> None:
 
 
 async def foreign_program(env: Environment) -> None:
-    """Another program writes until each disk is full to its last byte.  The members give back their ballast only after
-    that, and take it again when there is free space (R32).
+    """Another program writes until each disk is full to its last byte, and stalls shortly before.  The members give
+    back their ballast only after that, and take it again when there is free space (R32).
     """
     for name in "abc":
         await env.put(name)
@@ -312,8 +313,9 @@ async def foreign_program(env: Environment) -> None:
     while writing := [disk for disk in writing if disk.free]:
         for disk in writing:
             disk.fill(max(0, disk.free - MIB))
-        await env.sleep(0.2)
+        await env.sleep(3.0 if 0 < writing[0].free <= MIB else 0.2)
     await goes_on(env, "a", "b")
+    await env.sleep((ballast.QUIET_POLLS + 1) * disk_space.INTERVAL)
     check(all(disk.free >= WATERMARKS.log for disk in disks(env)), "that program has got the ballast")
     error = await refused(env.put("more"), ClusterFull)
     check("other programs" in error.hint, f"the refusal advises: {error.hint}")
