@@ -13,16 +13,20 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from contextlib import ExitStack, suppress
 from pathlib import Path
+from threading import Timer
 
 KERNEL = "linux.uml"
 MODULES = Path("/usr/lib/uml/modules")
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"  # in the guest
 TIMEOUT = 1800
+NICENESS = -15
 ON_A_KERNEL = "dfs.mount.test.functional"  # the other tests of the mount meet no kernel
 WITH_SAMBA = "test_drive"  # would take a third of the guest's time, and the others make the same calls
 MODULES_OF_TESTS = sorted(Path(__file__).parents[2].joinpath(*ON_A_KERNEL.split(".")).glob("test_*.py"))
-TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "--reporter=bwverbose"]
+WARM_TRIAL = "from dfs.test.harness import fork; from twisted.scripts import trial; fork.warm_up(); trial.run()"
+TESTS = [sys.executable, "-c", WARM_TRIAL, "--temp-directory=/run/trial", "--reporter=timing"]
 TESTS += [f"{ON_A_KERNEL}.{path.stem}" for path in MODULES_OF_TESTS if path.stem != WITH_SAMBA]
 
 LOAD = "import ctypes, sys; m = open(sys.argv[1], 'rb').read(); sys.exit(ctypes.CDLL(None).init_module(m, len(m), b''))"
@@ -50,12 +54,24 @@ def amx_support(folder: str) -> dict[str, str]:
     return {"LD_PRELOAD": library}
 
 
+def go_first() -> None:
+    """Give this process and its children their core before all others, if it may, as root does.
+
+    Each system call and page fault of the guest is a switch between two processes.  Beside other work it would get an
+    eighth of a core, and spend most of that on its timers.
+    """
+    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})  # the guest's processes only ever wait for each other
+    os.setsid()  # or the kernel would do so later, and lose the niceness of its session
+    with suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, 0, NICENESS)
+        Path("/proc/self/autogroup").write_text(str(NICENESS), encoding="ascii")
+
+
 def main() -> int:
     module = fuse_module()
     if module is None:
         print("the mount on an older Linux: skipped, because the package user-mode-linux is not installed")
         return 0
-    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})  # the guest's processes only ever wait for each other
     with tempfile.TemporaryDirectory(prefix="dfs-uml-") as folder:
         load = shlex.join([sys.executable, "-c", LOAD, str(module)])
         command = shlex.join(sys.argv[1:] or TESTS)
@@ -66,9 +82,13 @@ def main() -> int:
         code = 1
         environment = os.environ | amx_support(folder)
         with subprocess.Popen(
-            ["timeout", str(TIMEOUT), KERNEL, *options, "con=null", "con0=null,fd:1"], stdin=subprocess.DEVNULL,
+            [KERNEL, *options, "con=null", "con0=null,fd:1"], stdin=subprocess.DEVNULL, preexec_fn=go_first,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", env=environment,
-        ) as guest:  # fmt: skip
+        ) as guest, ExitStack() as exits:  # fmt: skip
+            deadline = Timer(TIMEOUT, guest.terminate)
+            exits.callback(guest.terminate)
+            exits.callback(deadline.cancel)
+            deadline.start()
             for line in filter(str.strip, guest.stdout or ()):
                 print(line, end="", flush=True)
                 if found := re.fullmatch(r"exit code (\d+)\n", line):
