@@ -47,9 +47,11 @@ class Rate:
     _seconds: float = 0.0
     _last: tuple[int, float] = (0, 0.0)
     _low_windows: int = 0  # in a row
-    _latest: float = math.inf
+    _latest: float = math.inf  # the rate of the last sample
+    _previous: float = math.inf  # of the one before
 
     def add(self, count: int, seconds: float, window: float) -> None:
+        self._previous = self._latest
         self._latest = count / seconds if seconds > TICK / 2 else math.inf
         self._count += count
         self._seconds += seconds
@@ -76,7 +78,7 @@ class Rate:
 
     def is_still_slower_than(self, other: Rate) -> bool:
         """Whether an earlier :meth:`is_far_slower_than` still holds.  One poor sample of ``other`` does not end it."""
-        return self.is_low and SLOW_RATIO * self.value < other.value
+        return self.is_low and SLOW_RATIO * self.value < min(other.value, max(other._latest, other._previous))
 
 
 @define

@@ -60,11 +60,11 @@ class PathTests(SynchronousTestCase):
         self.assertEqual(self.paths.bad(), ())
 
     def test_alarm_outlasts_a_poor_sample(self):
-        """A link is reported as slow until the other one is slow too, and not only for a moment."""
+        """A link is reported as slow until the other one is slow too, in two samples in a row."""
         self.assertTrue(self.is_slow_after(1, 1e6))
         self.is_slow_after(0.25, 1e6, other_rate=5e6)
         self.assertEqual([path.node for path in self.paths.bad()], ["a"])
-        self.is_slow_after(2, 1e6, other_rate=1e6)
+        self.is_slow_after(0.25, 1e6, other_rate=5e6)
         self.assertEqual(self.paths.bad(), ())
 
     def test_doubt(self):
