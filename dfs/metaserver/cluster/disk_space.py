@@ -136,8 +136,9 @@ class DiskSpace:
         self.is_short = is_bare or self._raft.is_full or own < needed
         self.is_tight = self.is_short or own < part * 5 // 4
 
+        if self.is_short or space.writable < LOG_WATERMARK:
+            self.ticker.rest(1)  # also on an idle cluster: uploads wait for space, and the ballast for quiet polls
         if self.is_short:
-            self.ticker.rest(1)  # also on an idle cluster, because refused uploads wait for the space to return
             message = f"{self.node} is short of space: the disk of {self._folder} is nearly full"
             self._alarms.set(ProblemKind.METADATA_SPACE, self.node, message)
         else:
