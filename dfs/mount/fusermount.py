@@ -2,6 +2,7 @@
 
 import errno
 import os
+import signal
 import socket
 import subprocess
 from typing import Any
@@ -49,7 +50,12 @@ def unmount(folder: str) -> None:
     """Unmount lazily.  The folder is free at once; the kernel goes on asking until the last file is closed.  Raises
     LocalFileError.
     """
-    _run("-u", "-z", "--", folder)
+    # systemd sends SIGTERM first to the mount, and then to its children.  By then this child may be among them.
+    former = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
+    try:
+        _run("-u", "-z", "--", folder)
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, former)
 
 
 def _is_dead(folder: str) -> bool:
