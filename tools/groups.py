@@ -21,13 +21,13 @@ from trials import BUILD, ROOT, Outcome, execute, execute_module, list_tests, ru
 
 BIN = Path(sys.executable).parent
 A_JOB = 12  # simulated or slow tests in one process
-UNITS_TIMEOUT = 600.0  # seconds, one job
+UNITS_TIMEOUT = 600.0  # seconds, one module
 TIMEOUTS = {
-    "lint": 300.0, "counts": 1500.0, "seeds": 600.0, "newest": 900.0,
+    "lint": 300.0, "counts": 1500.0, "seeds": 600.0, "newest": 900.0, "simulated": 1500.0, "slow": 1500.0,
     "functional": 400.0, "browser": 900.0, "lab": 900.0, "mount": 1800.0,
 }  # fmt: skip
-"""Seconds for one command, or one test on real processes, by group.  They only end what hangs.  The counts and the old
-kernel begin beside the heaviest tests, and then get an eighth of a core."""
+"""Seconds for one job, by group.  They only end what hangs.  Beside the tests on real processes, a job that computes
+may get a tenth of a core."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 DOCUMENTS = "dfs.test.test_documents"
 FOCUS = "history", "coding", "short-ways", "health", "serve", "mirror", "events", "locks", "mounts"
@@ -178,7 +178,7 @@ def split_jobs(group: str, names: Sequence[str]) -> list[Job]:
     """Split these tests, and those of these modules, into jobs of a few tests each, since some modules take minutes."""
     tests = list(list_tests(names))
     parts = [tests[start : start + A_JOB] for start in range(0, len(tests), A_JOB)]
-    return [Job(group, partial(run_tests, f"{group}-{part[0]}", part, UNITS_TIMEOUT)) for part in parts]
+    return [Job(group, partial(run_tests, f"{group}-{part[0]}", part, TIMEOUTS[group])) for part in parts]
 
 
 def run_on_processes(name: str, timeout: float, suffix: str = "") -> list[Outcome]:
