@@ -116,11 +116,12 @@ class FullDiskTests(full_disks.FullDisksCase):
         if not (shutil.which(PROGRAM) and os.access("/dev/fuse", os.W_OK)):
             raise SkipTest("FUSE is not available here")
         self.build(1, "semidbm")
-        self.put("kept", 3 << 20)
         mounted = Path(self.folder, "mounted")
         mount = self.begin("mount", str(mounted), "--prefix", full_disks.BUCKET, "--foreground")
         self.assertIn(b"is mounted", mount.stdout.readline())
         self.addCleanup(subprocess.run, [PROGRAM, "-uz", mounted], check=True)
+        (mounted / "kept").write_bytes(full_disks.body("kept", 3 << 20))  # another client's would count only later
+        self.stored["kept"] = 3 << 20
         file, piece = os.open(mounted / "endless", os.O_WRONLY | os.O_CREAT), full_disks.body("piece", 1 << 20)
         accepted = hashlib.sha256()
         with self.assertRaises(OSError) as refused:

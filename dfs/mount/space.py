@@ -31,8 +31,10 @@ from dfs.runtime.concurrency import pause
 ANSWER_TIMEOUT = 5.0  # seconds after a question to the cluster from which writes no longer wait for its answer
 RETURN_TIMEOUT = 15.0  # seconds that a write waits for space that is being freed; Samba's client gives up after 20
 RETURN_POLL_INTERVAL = 0.5
-REPORT_SECONDS = 5.0  # after which the heartbeats of the disks, at their usual interval, have told of sent bytes
 MAX_FOLDERS = 1024
+REPORT_SECONDS = 7.0
+"""After so long the leader knows of sent bytes.  A heartbeat carries what was measured at the one before, so that takes
+two of their usual intervals."""
 
 
 @define(eq=False)

@@ -20,6 +20,7 @@ from dfs.protocol.messages import FolderInfo, FolderSettings, FreeSpace, Usage
 from dfs.protocol.redundancy import Scheme, current_capacity
 from dfs.protocol.values import CHUNK_SIZE, Properties
 from dfs.runtime.concurrency import pause
+from dfs.runtime.options import HEARTBEAT_INTERVAL
 from dfs.test.marks import simulated
 
 
@@ -107,6 +108,14 @@ class SpaceTests(SynchronousTestCase):
             self.cluster.space = FreeSpace(100, free)
             self.clock.pump([RETURN_POLL_INTERVAL] * int(REPORT_SECONDS / RETURN_POLL_INTERVAL))
             (self.assert_full if free < 20 else self.successResultOf)(second)
+
+    def test_two_heartbeats_behind(self):
+        """A heartbeat carries what was measured at the one before.  Until then the sent bytes are not free again."""
+        self.cluster.space = FreeSpace(100, 30)
+        self.successResultOf(self.admit(20, 20))
+        second = self.admit(40, 20)
+        self.clock.pump([RETURN_POLL_INTERVAL] * int(2 * float(HEARTBEAT_INTERVAL.default) / RETURN_POLL_INTERVAL))
+        self.assertNoResult(second)
 
     def test_space_is_returning(self):
         """A write waits for space that is being freed, but not for ever."""
