@@ -340,7 +340,7 @@ async def room_returns(env: Environment) -> None:
     await env.sleep(2.0)
     for turn in range(5):
         running = run_away(env, [member.host.disk])
-        await env.sleep(4.0 + turn / 5)
+        await env.sleep((ballast.QUIET_POLLS + 3) * disk_space.INTERVAL + turn / 5)  # until the ballast is gone
         error = await refused(env.put("more", 100), ClusterFull)
         check("metadata members" in error.message, f"the refusal says: {error.message}")
         running.stop()
