@@ -82,8 +82,9 @@ def main() -> int:
         code = 1
         environment = os.environ | amx_support(folder)
         with subprocess.Popen(
-            [KERNEL, *options, "con=null", "con0=null,fd:1"], stdin=subprocess.DEVNULL, preexec_fn=go_first,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", env=environment,
+            ["setpriv", "--pdeathsig=TERM", KERNEL, *options, "con=null", "con0=null,fd:1"], preexec_fn=go_first,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
+            env=environment,
         ) as guest, ExitStack() as exits:  # fmt: skip
             deadline = Timer(TIMEOUT, guest.terminate)
             exits.callback(guest.terminate)
