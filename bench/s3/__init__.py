@@ -6,7 +6,7 @@ policies   random IAM policies at `dfs serve` and at MinIO
 slow       what slow uploads cost other requests
 setup      a cluster with a gateway for HTTP and HTTPS
 compare    speed and memory beside MinIO, SeaweedFS and Garage
-overview   the first tables of doc/performance.md: compare in several setups
+overview   the tables of transfers of doc/performance.md: compare in several setups
 link       the link that compare emulates
 programs   what compare has rclone, mc, restic and s5cmd upload
 streams    the large objects that compare stores and reads

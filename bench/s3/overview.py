@@ -1,4 +1,4 @@
-"""The first tables of doc/performance.md in one run: `dfs serve` on one machine beside MinIO, in several setups.
+"""The tables of transfers of doc/performance.md in one run: `dfs serve` on one machine beside MinIO, in several setups.
 
 It needs root, FUSE, a C compiler and `tc`, and `minio`, `rclone` and `mc` on the PATH.
 """
