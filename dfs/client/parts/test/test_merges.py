@@ -41,7 +41,7 @@ class CostTests(SynchronousTestCase):
                 self.go(self.fs.read(name))
             finally:
                 sys.setprofile(None)
-        return sum(map(is_counted, codes))
+        return sum(is_counted(code.co_filename) for code in codes)
 
     def ratio(self, content):
         """What reading the log costs, beside a fresh file with its bytes."""
