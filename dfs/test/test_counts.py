@@ -12,8 +12,8 @@ class CallTests(SynchronousTestCase):
         """The functions that a codec has compiled count, though no file has them.  Those of a test do not."""
         codec = Codec(GetStatus)
         for function in (codec._read, codec._write, Codec.encode):
-            self.assertTrue(is_counted(function.__code__))
-        self.assertFalse(is_counted(self.test_compiled_functions.__code__))
+            self.assertTrue(is_counted(function.__code__.co_filename))
+        self.assertFalse(is_counted(__file__))
 
 
 class RecordTests(SynchronousTestCase):
