@@ -42,18 +42,12 @@ class AccidentTests(SynchronousTestCase):
         self.assertIn("nothing has reached chunk-4", self.cluster.logs())
 
     def test_slow_server(self):
-        """A server behind 10 Mbit/s is hardly read from, and it alone is called slow.
-
-        Only an upload measures links, and on a busy machine the others are not always ten times as fast.
-        """
+        """A server behind 10 Mbit/s is hardly read from, and it alone is called slow."""
         self.cluster.upload("a")
         self.network.rate(4, 10)
         self.assertLess(self.sent_in_download([4]), SIZE / 10)
-        for name in "bcde":
-            self.cluster.upload(name)
-            self.cluster.download(name)
-            if "chunk-4 is slow" in self.status():
-                break
+        self.cluster.upload("b")
+        self.cluster.download("b")
         wait_until(lambda: "chunk-4 is slow" in self.status())
         self.assertEqual(self.status().count("is slow"), 1)
 
