@@ -31,15 +31,17 @@ WRITTEN_AT_ONCE = 4 * MIB
 """Requests wait while the ballast is written, so it grows by only so much at each poll."""
 
 
-def wanted(watermarks: Watermarks, held: int, space: Space, before: int) -> int:
+def wanted(watermarks: Watermarks, held: int, space: Space, before: int, is_whole_reserve: bool) -> int:
     """Compute how long the ballast file should be now.  Pure.
 
     :param held: its length.
     :param before: the most bytes that could be written at one of the last QUIET_POLLS polls.
+    :param is_whole_reserve: the log and the tables hold no space in advance.
     """
     if space.writable < watermarks.log:
         return held if before - space.writable >= FILLING_BYTES else 0
-    length = min(watermarks.ballast, held + max(0, space.free - watermarks.healing))
+    longest = watermarks.member if is_whole_reserve else watermarks.ballast
+    length = min(longest, held + max(0, space.free - watermarks.healing))
     return length if length - held >= MIB or held > 2 * length else held
 
 

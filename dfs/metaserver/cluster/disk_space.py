@@ -95,10 +95,13 @@ class DiskSpace:
             return False
         if self._raft.is_full:
             return True
-        for_log = self._raft.reserved
-        for_tables = self._machine.reserved
-        free = self._space.writable + self._held if for_log + for_tables < MIB else 0
-        return free + min(for_log, for_tables - self._watermarks(self._space.total, self.tables).log) < LAST_PART
+        free = self._space.writable + self._held if self._has_only_ballast else 0
+        for_tables = self._machine.reserved - self._watermarks(self._space.total, self.tables).log
+        return free + min(self._raft.reserved, for_tables) < LAST_PART
+
+    @property
+    def _has_only_ballast(self) -> bool:
+        return self._raft.reserved + self._machine.reserved < MIB
 
     @property
     def spare_for_log(self) -> int:
@@ -161,7 +164,7 @@ class DiskSpace:
 
     def _resize_ballast(self, watermarks: Watermarks, space: Space, before: int) -> None:
         held = ballast.held(self._disk, self._folder)
-        length = 0 if self.is_exhausted else ballast.wanted(watermarks, held, space, before)
+        length = 0 if self.is_exhausted else ballast.wanted(watermarks, held, space, before, self._has_only_ballast)
         if length != held and (length, held) != (self._asked, self._held):  # not again where nothing can be allocated
             ballast.resize(self._disk, self._folder, length)
             if space.writable < watermarks.log:

@@ -14,8 +14,9 @@ MARKS = watermarks_of(TOTAL)
 WHOLE = MARKS.ballast
 
 
-def wanted(held, free, before=None, for_root=0):
-    return ballast.wanted(MARKS, held, Space(TOTAL, free, for_root=for_root), free if before is None else before)
+def wanted(held, free, before=None, for_root=0, is_whole_reserve=False):
+    space = Space(TOTAL, free, for_root=for_root)
+    return ballast.wanted(MARKS, held, space, free if before is None else before, is_whole_reserve)
 
 
 class BallastTests(SynchronousTestCase):
@@ -35,6 +36,10 @@ class BallastTests(SynchronousTestCase):
     def test_taken_before_any_chunk(self):
         """It gets all that returns above the mark of healing, until it is whole."""
         self.assertEqual([wanted(0, MARKS.healing + more) for more in (0, 5 * MIB, TOTAL)], [0, 5 * MIB, WHOLE])
+
+    def test_whole_reserve(self):
+        """The usual ballast of a small disk is just what a member needs to take changes, and its log soon uses some."""
+        self.assertEqual(wanted(WHOLE, TOTAL, is_whole_reserve=True), MARKS.member)
 
     def test_start_on_a_full_disk(self):
         """It is given back before the tables open, but only on a full disk.  That of earlier releases always is."""
