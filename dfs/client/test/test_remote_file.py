@@ -10,7 +10,7 @@ from dfs.client.context import Context
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.download.test.test_download import DATA, DownloadCase, collect
 from dfs.client.errors import ChunkUnreadable
-from dfs.client.remote_file import LOCATION_TTL, MAX_WINDOW, RemoteFile
+from dfs.client.remote_file import LOCATION_TTL, MAX_LEFT, MAX_WINDOW, RemoteFile
 from dfs.client.test.fakes import CHUNK, sample
 from dfs.protocol import messages as m
 from dfs.protocol.values import PIECE
@@ -223,6 +223,17 @@ class FetchTests(DownloadCase):
         """The mount reads a range in many calls.  A long one is read ahead, by an eighth at most."""
         fetches = self.fetches((offset, 2 * PIECE) for offset in range(MIB, 9 * MIB, 2 * PIECE))
         self.assertTrue(8 * MIB < sum(length for _, length in fetches) <= 9 * MIB)
+
+    def test_ranges_in_turns(self) -> None:
+        """On a mount, threads read their ranges in turns, by calls that end within a piece.  No piece comes twice."""
+        starts = [number * MIB + 5 for number in range(1, MAX_LEFT + 1)]
+        fetches = self.fetches((start + step * 2 * PIECE, 2 * PIECE) for step in range(4) for start in starts)
+        self.assertEqual(sum(length for _, length in fetches), len(starts) * 9 * PIECE)
+
+    def test_old_pieces_are_dropped(self) -> None:
+        starts = [number * MIB for number in range(1, MAX_LEFT + 3)]
+        fetches = self.fetches((start, 1) for start in (*starts, starts[1], starts[0]))
+        self.assertEqual([offset for offset, _ in fetches], [*starts, starts[0]])
 
     def test_from_the_start(self) -> None:
         """A file that is read from its start is read ahead at once, also behind a read that needs no window."""
