@@ -231,6 +231,7 @@ class FetchTests(DownloadCase):
         self.assertEqual(sum(length for _, length in fetches), len(starts) * 9 * PIECE)
 
     def test_old_pieces_are_dropped(self) -> None:
+        """Only the pieces of the latest jumps are kept."""
         starts = [number * MIB for number in range(1, MAX_LEFT + 3)]
         fetches = self.fetches((start, 1) for start in (*starts, starts[1], starts[0]))
         self.assertEqual([offset for offset, _ in fetches], [*starts, starts[0]])
