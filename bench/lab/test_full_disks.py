@@ -40,7 +40,7 @@ class FullDiskTests(full_disks.FullDisksCase):
 
         def foreign_file() -> None:
             ballast = self.loops[0].path / "metadata/ballast"
-            self.until(lambda: ballast.stat().st_size > 16 << 20, "a ballast beyond the usual 12 MiB", 60)
+            self.until(lambda: ballast.stat().st_size >= 16 << 20, "the whole ballast", 60)
             self.foreign_file()
 
         self.story(1, "semidbm", [foreign_file])

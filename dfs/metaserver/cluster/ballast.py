@@ -16,7 +16,7 @@ from hashlib import shake_128
 from dfs.disk.errors import DiskFull, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile, Space
 from dfs.disk.preallocation import release
-from dfs.disk.watermarks import LOG_WATERMARK, MIB, Watermarks
+from dfs.disk.watermarks import LAST_PART, LOG_WATERMARK, MIB, Watermarks
 
 NAME = "ballast"
 FORMER_NAME = "raft/reserve"  # of format version 3 and before
@@ -26,6 +26,8 @@ QUIET_POLLS = 5
 """A disk that has lost FILLING_BYTES within so many polls is being filled.  One poll would not do: just before its end,
 a file system can stall the writer for seconds while it commits its journal."""
 
+MIN_WRITTEN = LOG_WATERMARK + 2 * LAST_PART
+"""With LAST_PART less, a member that has only its ballast would refuse changes as soon as it has given that back."""
 MAX_WRITTEN = 64 * MIB
 WRITTEN_AT_ONCE = 4 * MIB
 """Requests wait while the ballast is written, so it grows by only so much at each poll."""
@@ -40,7 +42,7 @@ def wanted(watermarks: Watermarks, held: int, space: Space, before: int, is_whol
     """
     if space.writable < watermarks.log:
         return held if before - space.writable >= FILLING_BYTES else 0
-    longest = watermarks.member if is_whole_reserve else watermarks.ballast
+    longest = max(watermarks.ballast, MIN_WRITTEN) if is_whole_reserve else watermarks.ballast
     length = min(longest, held + max(0, space.free - watermarks.healing))
     return length if length - held >= MIB or held > 2 * length else held
 

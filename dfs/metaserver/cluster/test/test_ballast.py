@@ -5,7 +5,7 @@ import zlib
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.interfaces import Space
-from dfs.disk.watermarks import MIB, watermarks_of
+from dfs.disk.watermarks import LAST_PART, MIB, Fullness, watermarks_of
 from dfs.metaserver.cluster import ballast
 from dfs.simulation.world.disk import SimulatedDisk
 
@@ -14,9 +14,9 @@ MARKS = watermarks_of(TOTAL)
 WHOLE = MARKS.ballast
 
 
-def wanted(held, free, before=None, for_root=0, is_whole_reserve=False):
+def wanted(held, free, before=None, for_root=0):
     space = Space(TOTAL, free, for_root=for_root)
-    return ballast.wanted(MARKS, held, space, free if before is None else before, is_whole_reserve)
+    return ballast.wanted(MARKS, held, space, free if before is None else before, False)
 
 
 class BallastTests(SynchronousTestCase):
@@ -38,8 +38,12 @@ class BallastTests(SynchronousTestCase):
         self.assertEqual([wanted(0, MARKS.healing + more) for more in (0, 5 * MIB, TOTAL)], [0, 5 * MIB, WHOLE])
 
     def test_whole_reserve(self):
-        """The usual ballast of a small disk is just what a member needs to take changes, and its log soon uses some."""
-        self.assertEqual(wanted(WHOLE, TOTAL, is_whole_reserve=True), MARKS.member)
+        """Once it is given back, the member can take changes, and its disk is still so full that it is moved."""
+        for total in (200 * MIB, TOTAL, 2048 * MIB):
+            marks = watermarks_of(total)
+            length = ballast.wanted(marks, 0, Space(total, total), total, True)
+            self.assertGreaterEqual(length - marks.log, 2 * LAST_PART)
+            self.assertIs(marks.fullness(length), Fullness.OVERFULL)
 
     def test_start_on_a_full_disk(self):
         """It is given back before the tables open, but only on a full disk.  That of earlier releases always is."""
