@@ -37,13 +37,7 @@ class FullDiskTests(full_disks.FullDisksCase):
     def test_no_allocation_in_advance(self) -> None:
         """As on ZFS, the member has only a ballast that it has written."""
         self.kind = "ext3 -m 0"
-
-        def foreign_file() -> None:
-            ballast = self.loops[0].path / "metadata/ballast"
-            self.until(lambda: ballast.stat().st_size >= 16 << 20, "the whole ballast", 60)
-            self.foreign_file()
-
-        self.story(1, "semidbm", [foreign_file])
+        self.story(1, "semidbm", [self.foreign_file])
 
     def test_btrfs(self) -> None:
         """The member has it write in place, so the reserve holds against a runaway program as on ext4."""

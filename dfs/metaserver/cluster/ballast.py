@@ -27,10 +27,10 @@ QUIET_POLLS = 5
 a file system can stall the writer for seconds while it commits its journal."""
 
 MIN_WRITTEN = LOG_WATERMARK + 2 * LAST_PART
-"""With LAST_PART less, a member that has only its ballast would refuse changes as soon as it has given that back."""
+"""A member needs LOG_WATERMARK and LAST_PART to take any change.  The rest is what it can write on a full disk."""
 MAX_WRITTEN = 64 * MIB
 WRITTEN_AT_ONCE = 4 * MIB
-"""Requests wait while the ballast is written, so it grows by only so much at each poll."""
+"""Requests wait while the ballast is written, so beyond MIN_WRITTEN it grows by only so much at each poll."""
 
 
 def wanted(watermarks: Watermarks, held: int, space: Space, before: int, is_whole_reserve: bool) -> int:
@@ -72,7 +72,7 @@ def resize(disk: IDisk, folder: str, length: int) -> None:
 def _write(file: IDiskFile, length: int) -> None:
     """Append bytes that can be neither compressed nor deduplicated, up to that length."""
     start = file.size()
-    if (more := min(length - start, WRITTEN_AT_ONCE)) > 0:
+    if (more := min(length - start, max(MIN_WRITTEN - start, WRITTEN_AT_ONCE))) > 0:
         file.pwrite([shake_128(f"{file.path} {start}".encode()).digest(more)], start)
 
 

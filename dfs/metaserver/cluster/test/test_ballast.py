@@ -58,17 +58,17 @@ class BallastTests(SynchronousTestCase):
         self.assertEqual(disk.free, WHOLE)
 
     def test_written_where_nothing_can_be_allocated(self):
-        """It grows in steps up to a limit, cannot be compressed, and is given back as a whole."""
+        """It has its least length at once, grows in steps up to a limit, cannot be compressed, and is given back."""
         disk = SimulatedDisk(TOTAL)
         disk.make_folders("/data")
         file = disk.open("/data/ballast", create=True)
         self.patch(type(file), "allocate", lambda file, length: None)
-        self.patch(ballast, "MAX_WRITTEN", 10 * MIB)
+        self.patch(ballast, "MAX_WRITTEN", 22 * MIB)
         lengths = []
         for _ in range(4):
             ballast.resize(disk, "/data", 100 * MIB)
             lengths.append(ballast.held(disk, "/data") // MIB)
-        self.assertEqual((lengths, disk.used), ([4, 8, 10, 10], 10 * MIB))
+        self.assertEqual((lengths, disk.used), ([16, 20, 22, 22], 22 * MIB))
         self.assertGreater(len(zlib.compress(file.pread(MIB, 0))), MIB)
         ballast.resize(disk, "/data", 0)
         self.assertEqual(disk.used, 0)
